@@ -135,13 +135,14 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 		{"explain fib", 0, "fib is not ready: fib-0: no such image.\n", ""},
 		{"explain fib", 0, "  Not ready:  fib-0: no such image\n              fib-1: the same\n", ""},
 		{"explain fib", 0, "  Replicas:     1 desired, 1 starting\n  Reason:       calls wait\n" +
-			"  Calls:        2 waiting for a replica\n  Last active:  1m1s ago\n", ""},
+			"  Open calls:   2 waiting for a replica\n  Last active:  1m1s ago\n", ""},
 		{"explain job/greet",
 			0, "greet: the oldest of 2 runs waits: it waits for fib.\n  Runs:         1 running, 2 waiting\n", ""},
 		{"explain job/nope", 1, "", `job "nope" not found`},
-		{"explain busy", 0, "  Replicas:  4 desired, 4 ready\n  Calls:     none\n  rps:       200 ÷ 50 = 4 replicas\n" +
-			"  Limit:     ReplicaMax: ReplicaMax is 4\n  Scaled:    2s ago from 2 to 4: rps asks for 4 replicas\n", ""},
-		{"explain web", 0, "  Scaled by:    HorizontalPodAutoscaler web\n  Calls:        none\n" +
+		{"explain busy", 0, "  Replicas:    4 desired, 4 ready\n  Open calls:  none\n" +
+			"  rps:         200 ÷ 50 = 4 replicas\n  Limit:       ReplicaMax: ReplicaMax is 4\n" +
+			"  Scaled:      2s ago from 2 to 4: rps asks for 4 replicas\n", ""},
+		{"explain web", 0, "  Scaled by:    HorizontalPodAutoscaler web\n  Open calls:   none\n" +
 			"  Async calls:  2 at once, because\n", ""},
 		{"explain odd", 0, `SlimFaas/\x1b[31mX\u202e is not known`, ""},
 		{"explain nope", 1, "", "slimfaas explain: function \"nope\" not found; `slimfaas ls` lists the functions\n"},

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -140,7 +141,29 @@ func (result *explanation) summaryRows(functionURL, next string) (rows labeledRo
 	rows.add("From Namespace", result.describeOrigins(function.FromNamespace)...)
 	rows.add("From workload", result.describeOrigins(function.FromWorkload)...)
 	rows.add("Next", next)
+	rows.add("Last wake", describeActivity(result.LastWake))
+	rows.add("Last call", describeActivity(result.LastCall), result.adviseOnLastCall())
 	return rows
+}
+
+func describeActivity(activity *statusview.Activity) string {
+	if activity == nil {
+		return ""
+	}
+	return formatDuration(max(time.Duration(activity.AgoMs)*time.Millisecond, time.Second)) + " ago: " + activity.Text
+}
+
+// adviseOnLastCall says how to keep requests like the last one from waking the function, if they can.
+func (result *explanation) adviseOnLastCall() string {
+	call := result.LastCall
+	if call == nil || call.Kind != function.ActivityRequest || result.Inputs.ReplicasMin > 0 || result.Pause != nil {
+		return ""
+	}
+	remedy := "a part of its user agent in " + function.AnnotationNoWakeUserAgents
+	if call.UserAgent == "" {
+		remedy = "its path in " + function.AnnotationNoWakePaths
+	}
+	return "to sleep despite such a caller, list " + remedy + "; it then gets 503 during a sleep"
 }
 
 // describeOrigins returns a line for each annotation that comes from one source.
@@ -221,7 +244,7 @@ func (result *explanation) detailRows(listedState string) (rows labeledRows) {
 	if calls == "none" && result.RateLimit != "" && activity.NextAttemptInMs != nil {
 		calls = "waiting for the rate limit"
 	}
-	rows.add("Calls", calls)
+	rows.add("Open calls", calls)
 	rows.add("Held open by", result.describeHolders())
 	rows.add("Async calls", result.AsyncLimitNote)
 	rows.add("Rate limit", result.RateLimit)

@@ -28,7 +28,7 @@ func TestExplainShowsCallsThatWaitForRateLimit(t *testing.T) {
 	for want, nextAttemptInMs := range map[string]*int64{"none": nil, "waiting for the rate limit": new(int64)} {
 		result := explanation{RateLimit: "1/1h"}
 		result.Inputs.NextAttemptInMs = nextAttemptInMs
-		if row := result.detailRows("Asleep")[1]; row[0] != "  Calls:" || row[1] != want {
+		if row := result.detailRows("Asleep")[1]; row[0] != "  Open calls:" || row[1] != want {
 			t.Errorf("got the row %q, want the calls to be %q", row, want)
 		}
 	}

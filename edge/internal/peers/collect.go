@@ -14,31 +14,28 @@ import (
 const clientsTimeout = 500 * time.Millisecond
 
 // statusReply is this edge's reply to a request for its status. If function is not empty, it also lists the clients
-// that hold connections to that function.
+// that have woken that function, have called it last, and hold connections to it.
 func (e *Edge) statusReply(function string) *wire.Attempts {
 	reply := &wire.Attempts{Status: e.ProcessStatus()}
 	if f, ok := e.Functions.Get(function); ok {
 		reply.Holders = f.Holders()
+		reply.WakingCall = f.WakingCall()
+		reply.LastCall = f.LastCall()
 	}
 	return reply
 }
 
-// CollectClients returns the wakers of all functions and the holders of connections to one function, as far as the
-// edges respond in time.
-func (e *Edge) CollectClients(ctx context.Context, function string) (wakers, holders []*wire.Client) {
-	own := e.statusReply(function)
-	wakers = own.GetStatus().GetWakers()
-	holders = own.GetHolders()
+// CollectClients returns what each edge knows about the clients of a function, as far as the edges respond in time.
+func (e *Edge) CollectClients(ctx context.Context, function string) []*wire.Attempts {
+	replies := []*wire.Attempts{e.statusReply(function)}
 	request := &wire.AttemptsAsk{Edge: e.Name, Function: function, WithStatus: true}
 	responses, _ := e.queryKnownEdges(ctx, wire.SubjectAttempts, request, clientsTimeout) // a partial list is useful too
 	for _, response := range responses {
-		var reply wire.Attempts
-		if proto.Unmarshal(response, &reply) == nil {
-			wakers = append(wakers, reply.GetStatus().GetWakers()...)
-			holders = append(holders, reply.GetHolders()...)
+		if reply := new(wire.Attempts); proto.Unmarshal(response, reply) == nil {
+			replies = append(replies, reply)
 		}
 	}
-	return wakers, holders
+	return replies
 }
 
 // CollectAttempts returns the recent delivery attempts of all edges that match query. If it returns an error, the list

@@ -2,7 +2,9 @@ package replica
 
 import (
 	"fmt"
+	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,8 +32,9 @@ func TestWakerIsTheFirstCallerOfTheLastWake(t *testing.T) {
 	} {
 		s.Apply(&wire.FunctionRecord{Name: "f", Wanted: step.wanted, WakeLoop: step.wakeLoop}, &function.Specification{})
 		f, _ := s.Get("f")
-		caller, _ := netip.ParseAddr(step.caller)
-		f.NoteWakingCall(caller)
+		if step.caller != "" {
+			f.NoteCall(Call{At: time.Now(), Client: netip.MustParseAddr(step.caller)})
+		}
 		got := ""
 		for _, waker := range s.Wakers() {
 			got += waker.GetAddress()
@@ -39,6 +42,63 @@ func TestWakerIsTheFirstCallerOfTheLastWake(t *testing.T) {
 		if got != step.want {
 			t.Errorf("step %d: got the waker %q, want %q", i, got, step.want)
 		}
+	}
+}
+
+func TestWakingCallAndLastCall(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := NewSet(loadreport.NewTracker())
+		for _, step := range []struct {
+			after                    time.Duration
+			wanted                   int32
+			pausedBy                 string
+			path, wantWake, wantLast string
+		}{
+			{0, 0, "", "/gives-up", "/gives-up", "/gives-up"},
+			{time.Minute, 0, "", "/wakes", "/wakes", "/wakes"},
+			{time.Second, 0, "", "/waits", "/wakes", "/waits"},
+			{999 * time.Millisecond, 1, "", "/too-soon", "/wakes", "/waits"},
+			{time.Millisecond, 1, "", "/keeps-awake", "/wakes", "/keeps-awake"},
+			{time.Minute, 0, "f", "/paused", "/wakes", "/paused"},
+			{time.Millisecond, 0, "", "/wakes-again", "/wakes-again", "/wakes-again"},
+		} {
+			synctest.Sleep(step.after)
+			s.Apply(&wire.FunctionRecord{Name: "f", Wanted: step.wanted, PausedBy: step.pausedBy}, &function.Specification{})
+			f, _ := s.Get("f")
+			f.NoteCall(Call{At: time.Now(), Request: &http.Request{}, Path: step.path})
+			if wake, last := f.WakingCall().GetPath(), f.LastCall().GetPath(); wake != step.wantWake || last != step.wantLast {
+				t.Errorf("after %s: waking call %s and last call %s, want %s and %s",
+					step.path, wake, last, step.wantWake, step.wantLast)
+			}
+		}
+	})
+}
+
+func TestCallersTextIsShortAndPrintable(t *testing.T) {
+	t.Parallel()
+	f := newSlotFixture(t, 0, 0).function()
+	request := &http.Request{Method: "GET", Header: http.Header{"User-Agent": {"a\x1b[2J\u009b\u202e\xff"}}}
+	f.NoteCall(Call{At: time.Now(), Request: request, Path: strings.Repeat("/long", 10_000)})
+	if got, want := f.LastCall().GetUserAgent(), `a\x1b[2J\u009b\u202e`+"\uFFFD"; got != want {
+		t.Errorf("user agent = %q, want %q", got, want)
+	}
+	if got, want := len(f.LastCall().GetPath()), maxNotedBytes+len("…"); got > want {
+		t.Errorf("the path has %d bytes, want at most %d", got, want)
+	}
+}
+
+// BenchmarkNoteCall measures what NoteCall adds to each request to an awake function.
+func BenchmarkNoteCall(b *testing.B) {
+	s := NewSet(loadreport.NewTracker())
+	s.Apply(&wire.FunctionRecord{Name: "f", Wanted: 1}, &function.Specification{})
+	f, _ := s.Get("f")
+	request := &http.Request{Method: "GET", Header: http.Header{"User-Agent": {"curl/8.5.0"}}}
+	client := netip.MustParseAddr("10.0.0.1")
+	now := time.Now()
+	b.ReportAllocs()
+	for b.Loop() {
+		f.NoteCall(Call{Kind: function.ActivityRequest, At: now, Client: client, Request: request, Path: "/items"})
 	}
 }
 

@@ -2,8 +2,10 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -25,6 +27,7 @@ func (r *Replica) takesEvents() bool { return !r.IsHinted && r.state.takesEvents
 func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 	if !f.HasWorkers() {
 		if lease, ok := f.TryLeaseNamedReplica(name, loadreport.Delivery); ok {
+			f.NoteCall(Call{Kind: function.ActivityEvent, At: time.Now()})
 			lease.countOrdinaryEvent()
 			return lease, true
 		}

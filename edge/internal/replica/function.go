@@ -27,7 +27,8 @@ type Function struct {
 	load               *loadreport.Function
 	snapshot           atomic.Pointer[functionSnapshot]
 	roundRobinCounter  atomic.Uint32 // rotates among replicas that are equally loaded
-	lastWakeCall       atomic.Pointer[wakeCall]
+
+	wakingCall, lastCall atomic.Pointer[notedCall] // see NoteCall
 
 	// The last refusals that `slimfaas doctor` reports.
 	lastForwardedRefusal, lastOtherAddressRefusal atomic.Pointer[refusal]

@@ -62,6 +62,7 @@ func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Re
 		h.serveWithoutWake(w, r, info, timeout)
 		return
 	}
+	noteCall(r, info)
 	h.serveAndWake(w, r, info, waitPolicyFor(r, info, timeout))
 }
 
@@ -90,6 +91,7 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 		lease.End()
 		return proxy.Call{}, false
 	}
+	noteCall(r, info)
 	return newProxyCall(r, info, info.ReceivedAt, lease, policy.callTimeout, sessionAffinity), true
 }
 
@@ -112,6 +114,21 @@ func shouldWake(r *http.Request, info *httpapi.RequestInfo) bool {
 	}
 	spec := info.Function.Spec()
 	return spec.Wakes(methodOrWebSocket, info.Subpath, userAgent) && !spec.HasNoWakeHeader(r.Header)
+}
+
+// noteCall remembers a request that wakes its function or keeps it awake, for `slimfaas explain`.
+//
+// It is not inlined, for the same reason as callTimeout.
+//
+//go:noinline
+func noteCall(r *http.Request, info *httpapi.RequestInfo) {
+	info.Function.NoteCall(replica.Call{
+		Kind:    function.ActivityRequest,
+		At:      info.ReceivedAt,
+		Client:  info.Caller.Addr,
+		Request: r,
+		Path:    info.Subpath,
+	})
 }
 
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
@@ -188,7 +205,6 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 		h.forwardCall(w, r, info, lease, loadreport.Sync, policy.callTimeout, sessionAffinity)
 		return
 	}
-	info.Function.NoteWakingCall(info.Caller.Addr)
 	lease, waitTimes, err := h.acquire(r, info, policy)
 	if err != nil {
 		h.handleNoReplica(w, r, info, policy, err)

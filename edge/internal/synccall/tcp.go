@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy"
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/tcprelay"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
@@ -43,7 +44,7 @@ func (h *Handler) ServeTCP(
 	if isFromGroupHolder(ctx, f, client, ends) {
 		return describeTCPError(replica.ErrCallerHoldsGroup, timeout)
 	}
-	f.NoteWakingCall(client)
+	f.NoteCall(replica.Call{Kind: function.ActivityConnection, At: time.Now(), Client: client})
 	lease, _, err := h.Waker.Acquire(ctx, f, caller, timeout)
 	if err != nil {
 		return describeTCPError(err, timeout)

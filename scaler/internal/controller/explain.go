@@ -79,6 +79,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*statusview.Explanatio
 		e.WaitingFor = append(e.WaitingFor, st.awaitedFollowers...)
 	}
 	e.LastFailedStart = st.starts.lastFailure.View()
+	e.LastWake = st.wakes.explain(now)
 	t.explainPorts(e, now, f)
 	e.IdleCheck, e.Warnings = st.explainIdleCheck(f), append(e.Warnings, t.idleCheckWarnings(f)...)
 	if d.Code == function.CodeSleepRequested {

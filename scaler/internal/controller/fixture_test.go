@@ -1,6 +1,7 @@
 package controller_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -36,7 +37,8 @@ type fixture struct {
 	edges        []*fakeEdge
 	// blockJobRecords, if set, blocks the leader in announcing a job's record until the channel is closed.
 	blockJobRecords chan struct{}
-	onLoadRequest   func() // if nil, the leader's requests for load reports are lost
+	onLoadRequest   func()       // if nil, the leader's requests for load reports are lost
+	logHandler      slog.Handler // takes effect with resetScaler; if nil, the log is discarded
 
 	mu          sync.Mutex
 	records     []*wire.FunctionRecord
@@ -70,7 +72,7 @@ func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 
 // resetScaler replaces the scaler with a newly started one.
 func (fx *fixture) resetScaler() {
-	log := slog.New(slog.DiscardHandler)
+	log := slog.New(cmp.Or(fx.logHandler, slog.DiscardHandler))
 	fx.workloads = workload.New(time.Now, log)
 	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueueDemand()
 	fx.waker = wake.New(wake.Options{

@@ -24,6 +24,7 @@ type functionState struct {
 	hadWork         bool      // there was open or queued work in the last pass
 	drain           *drain.Drain
 	wakeLoop        decide.WakeLoop
+	wakes           wakeHistory
 	wakeGroup       wakeGroupState
 	promptWakes     int       // the count of wakeLoop in the last pass
 	forcedToSleepAt time.Time // last pass in which an operator kept it at zero replicas
@@ -111,6 +112,7 @@ func (t *leaderTerm) reconcile(
 		if record := t.updateRecord(fn, st); record != nil {
 			records = append(records, record)
 		}
+		t.recordWakeOrSleep(now, evaluator, st)
 		switch action {
 		case drain.Publish:
 			st.drain.PublishedVersion = st.lastPublished.version

@@ -63,9 +63,13 @@ type Explanation struct {
 	AwaitsOpenCalls bool `json:"AwaitsOpenCalls,omitempty"`
 	// LastFailedStart is set until a start succeeds or the function changes.
 	LastFailedStart function.FailedStart `json:"LastFailedStart,omitzero"`
+	// LastWake is what woke the function last. The scaler knows the kind, and the edge adds the caller.
+	LastWake *Activity `json:"LastWake,omitempty"`
 
 	// The edge adds the remaining fields.
 
+	// LastCall is a call from the last second in which calls kept the function awake.
+	LastCall *Activity `json:"LastCall,omitempty"`
 	// Namespace is the function's Kubernetes namespace.
 	Namespace string `json:"Namespace,omitempty"`
 	// Holders lists the clients that have standing connections open, the oldest first.
@@ -147,6 +151,21 @@ type PortStatus struct {
 type Cut struct {
 	AgoMs  int64  `json:"AgoMs"`
 	Detail string `json:"Detail"`
+}
+
+// Activity is something that has woken a function or keeps it awake.
+type Activity struct {
+	Kind  function.ActivityKind `json:"Kind"`
+	AgoMs int64                 `json:"AgoMs"`
+	// Text describes it to users, with all of the fields below.
+	Text string `json:"Text"`
+	// Address is that of the caller, behind any trusted proxy.
+	Address string `json:"Address,omitempty"`
+	// Method, Path and UserAgent are the caller's text: shortened, and with control characters escaped. Path is the one
+	// that the function receives, without the query.
+	Method    string `json:"Method,omitempty"`
+	Path      string `json:"Path,omitempty"`
+	UserAgent string `json:"UserAgent,omitempty"`
 }
 
 // ConnectionHolder is a client that has WebSockets, event streams or TCP connections open to a function.

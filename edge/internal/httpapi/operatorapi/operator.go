@@ -71,8 +71,8 @@ type Edge interface {
 	CollectAttempts(context.Context, *wire.AttemptsAsk) ([]*wire.Attempt, error)
 	// CollectRequestLines returns, by call ID, an attempt with the method and path of each call that an edge still knows.
 	CollectRequestLines(ctx context.Context, calls [][]byte) map[string]*wire.Attempt
-	// CollectClients asks all edges who last woke the functions in a wake loop, and who holds connections to one function.
-	CollectClients(ctx context.Context, function string) (wakers, holders []*wire.Client)
+	// CollectClients asks all edges who has woken a function, who has called it last, and who holds connections to it.
+	CollectClients(ctx context.Context, function string) []*wire.Attempts
 	// FlushStats returns once the edges and scalers have submitted their latest statistics.
 	FlushStats(context.Context)
 }

@@ -41,7 +41,8 @@ type operatorFixture struct {
 	queueRequest        *wire.AskRequest // the last request forwarded to the queue's leader
 	forwardErr          error
 	storedRequest       *wire.StoredRequest // returned for /details
-	wakers, holders     []*wire.Client      // returned by CollectClients
+	wakers, holders     []*wire.Client      // returned by CollectClients, for the first edge
+	otherEdges          []*wire.Attempts    // likewise, for the others
 }
 
 // newOperatorFixture extends newFixture with the operator routes, and with the function "limited", which may
@@ -145,8 +146,8 @@ func (f *operatorFixture) CollectAttempts(_ context.Context, ask *wire.AttemptsA
 	}, f.stateAndAttemptsErr
 }
 
-func (f *operatorFixture) CollectClients(context.Context, string) (_, _ []*wire.Client) {
-	return f.wakers, f.holders
+func (f *operatorFixture) CollectClients(context.Context, string) []*wire.Attempts {
+	return append([]*wire.Attempts{{Status: &wire.ProcessStatus{Wakers: f.wakers}, Holders: f.holders}}, f.otherEdges...)
 }
 
 func (f *operatorFixture) FlushStats(context.Context) {}

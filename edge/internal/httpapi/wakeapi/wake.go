@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
+	"github.com/slimfaas/slimfaas/shared/function"
 )
 
 // Waker starts functions. *wake.Waker implements it.
@@ -43,7 +44,7 @@ func Register(api *httpapi.API, waker Waker, calls Calls) {
 		case ok && f.StoppedBy(time.Now()) != "":
 			problem.Write(w, httpapi.StoppedProblem(f, info))
 		case ok:
-			f.NoteWakingCall(info.Caller.Addr)
+			f.NoteCall(describeWakeRequest(r, info))
 			waker.Wake(f)
 			if wait > 0 {
 				info.Function = f
@@ -57,13 +58,24 @@ func Register(api *httpapi.API, waker Waker, calls Calls) {
 			httpapi.Refuse(w, validate.NotFound())
 		}
 	})
-	api.Handle(route.WakeFunctions, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
+	api.Handle(route.WakeFunctions, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		for _, f := range api.Functions.All() {
 			// Members of an exclusive group cannot all run, and would displace each other.
 			if f.Spec().Group == nil && f.GroupHolder() == "" {
+				f.NoteCall(describeWakeRequest(r, info))
 				waker.Wake(f)
 			}
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})
+}
+
+// describeWakeRequest returns a wake request as `slimfaas explain` reports it. It has no path, because the function
+// receives none.
+func describeWakeRequest(r *http.Request, info *httpapi.RequestInfo) replica.Call {
+	call := replica.Call{Kind: function.ActivityWakeRequest, At: info.ReceivedAt, Client: info.Caller.Addr, Request: r}
+	if info.Caller.May(access.Operate) {
+		call.Kind = function.ActivityOperator
+	}
+	return call
 }

@@ -240,3 +240,36 @@ func TestWaitAfterRefusedConnectionHasSpan(t *testing.T) { // not parallel: sets
 		})
 	}
 }
+
+func TestEveryPathRemembersTheLastCall(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"net/http", "fast path", "event loop"} {
+		t.Run(path, func(t *testing.T) {
+			t.Parallel()
+			config := edgetest.Config{FastPath: path != "net/http"}
+			if path == "fast path" {
+				config.ConfigureServer = func(o *httpserver.Options) { o.Parking = nil }
+			}
+			e := startEdge(t, config, startRecordingReplica(t).address)
+			e.setFunction("cal", function.Specification{})
+			client := e.dial(t, externalCaller)
+			if path == "event loop" {
+				e.moveToEventLoop(client, rawGET("/x"))
+			}
+			const request = "GET /function/cal/me?token=secret HTTP/1.1\r\nHost: e\r\nUser-Agent: "
+			client.roundTrip(request + "DAVx5\r\n\r\n")
+			client.roundTrip(rawGET("/overwrites-the-buffers-of-the-connection"))
+			f, _ := e.Functions.Get("cal")
+			call := f.LastCall()
+			got := strings.Join([]string{call.GetMethod(), call.GetPath(), call.GetUserAgent(), call.GetAddress()}, " ")
+			if want := "GET /me DAVx5 127.0.0.2"; got != want {
+				t.Errorf("last call = %q, want %q", got, want)
+			}
+			e.setFunction("quiet", function.Specification{NoWakeUserAgents: []string{"kuma"}})
+			client.roundTrip(strings.Replace(request, "cal", "quiet", 1) + "Uptime-Kuma\r\n\r\n")
+			if f, _ := e.Functions.Get("quiet"); f.LastCall() != nil {
+				t.Errorf("last call after a non-waking request = %v, want none", f.LastCall())
+			}
+		})
+	}
+}
