@@ -168,8 +168,7 @@ func (h *homeServer) down(s *site) {
 // awaitOutput repeats a slimfaas command until it prints want, and returns that output and the command's error.
 func (h *homeServer) awaitOutput(command, want string) (output string, err error) {
 	h.t.Helper()
-	id := docker(h.t, "ps", "-q", "--filter", "label=com.docker.compose.service=slimfaas")
-	args := append([]string{"exec", id, "/edge"}, strings.Fields(command)...)
+	args := append([]string{"exec", "slimfaas", "slimfaas"}, strings.Fields(command)...)
 	eventually(h.t, command+" prints "+want, func() error {
 		var out []byte
 		out, err = exec.CommandContext(h.t.Context(), "docker", args...).CombinedOutput()

@@ -4,6 +4,7 @@ package allinone
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"net/http"
@@ -12,10 +13,14 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/slimfaas/slimfaas/integration/internal/docpage"
 	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
 // homeOperation is something that a server's owner does, mostly to one project.
@@ -149,36 +154,144 @@ func TestHomeServerWithCaddyAndSocketProxy(t *testing.T) {
 	h.verify()
 	h.awaitSleep(h.sites[1])
 	h.verify()
-	h.expectOutput("doctor --ignore no-api-keys,disk-filling,wake-loop", "No problems found")
+	h.expectOutput("doctor --ignore disk-filling,wake-loop", "No problems found")
 	log := h.compose("server", "logs", "reverse-proxy")
 	if denied := regexp.MustCompile(`.*"status":418.*`).FindString(log); denied != "" {
 		t.Errorf("the guide does not list this route: %s", denied)
 	}
 }
 
+// addLoginFile gives Traefik the user ada, whose password is "secret".
+func (h *homeServer) addLoginFile() {
+	h.write("server/users", "ada:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n")
+	h.edit("server/compose.yaml", `"./routes.yaml`, `"./users:/users:ro", $0`)
+}
+
+// get returns the header and body of the reverse proxy's response, or "" if there is none. options are those of curl.
+func (h *homeServer) get(host, path string, options ...string) string {
+	args := []string{"-si", "--path-as-is", "-H", "Host: " + host, "http://127.0.0.1" + path}
+	out, _ := exec.CommandContext(h.t.Context(), "curl", append(args, options...)...).Output()
+	return string(out)
+}
+
+// useTraefikLabels routes the sites by their own labels, each behind a login. Their health checks make Traefik take
+// them for unhealthy while they sleep.
+func (h *homeServer) useTraefikLabels() {
+	blocks := docpage.Blocks(h.t, "../../../"+homeServerPage, "## Keep an application's own Traefik labels", "yaml other")
+	flags, socket, _ := strings.Cut(strings.TrimPrefix(blocks[0], "    command:\n"), "    volumes: [")
+	socket = strings.Replace(strings.Trim(socket, "]\n"), "/var/run/docker.sock:", engineSocket()+":", 1)
+	h.edit("server/compose.yaml", `    command:\n`, "${0}"+flags)
+	h.edit("server/compose.yaml", `"./routes.yaml`, socket+", $0")
+	h.edit("server/routes.yaml", `  routers:\n.*\n`, "")
+	h.addLoginFile()
+	for _, s := range h.sites {
+		labels := strings.ReplaceAll(strings.TrimSuffix(blocks[1], "\n"), "wiki", s.name)
+		h.edit(s.name+"/compose.yaml", `(networks: \[default, proxy\]\n)    labels:`,
+			"${1}    healthcheck: {test: [CMD, notes, check], interval: 1s}\n"+labels)
+	}
+}
+
+func TestExplainNamesTheMonitorThatKeepsASiteAwake(t *testing.T) {
+	testkit.SkipIfShort(t)
+	h := newHomeServer(t, "wiki", "photos")
+	wiki := h.sites[0]
+	h.importTraefik()
+	h.useTraefikLabels()
+	h.compose("server", "up", "-d")
+	for _, s := range h.sites {
+		h.up(s)
+	}
+	visit := func(userAgent string) string {
+		return h.get("wiki.example.com", "/?token=s3cret", "-u", "ada:secret", "-A", userAgent)
+	}
+	expectResponse := func(who, got, want string) {
+		t.Helper()
+		if !strings.Contains(got, want) {
+			t.Fatalf("%s got %q, want %q", who, got, want)
+		}
+	}
+	h.expectOutput("ls", "app.photos")
+	h.awaitSleep(wiki)
+	h.awaitSleep(h.sites[1])
+	h.expectOutput("ls app.wiki", "Asleep")
+	expectResponse("a visitor without a login", h.get("wiki.example.com", "/"), "401 Unauthorized")
+	expectResponse("a phone", visit("DAVx5/4.4"), "Site: wiki")
+
+	const monitor = "Uptime-Kuma/2.0"
+	var lastMonitorResponse atomic.Value
+	ctx, stopMonitor := context.WithCancel(t.Context())
+	var monitoring sync.WaitGroup
+	defer monitoring.Wait()
+	defer stopMonitor()
+	monitoring.Go(func() {
+		for notify.Sleep(ctx, time.Second) {
+			lastMonitorResponse.Store(visit(monitor))
+		}
+	})
+	gateway := docker(t, "network", "inspect", "-f", "{{(index .IPAM.Config 0).Gateway}}", "proxy")
+	request := `ago: GET / from ` + regexp.QuoteMeta(gateway) + `, user agent `
+	// The idle timeout is 4 s, so only the monitor can keep the phone's wake going for 10 s.
+	keptAwake := regexp.MustCompile(`(?s)is awake.*Last wake: +(\d+m)?\d\ds ` + request + `"DAVx5/4.4".*Last call: +\w+ ` +
+		request + `"([\w-]+)/.* user agent in (SlimFaas/\w+); it then gets 503`)
+	var advice []string
+	eventually(t, "explain names the phone and the monitor", func() error {
+		output := docker(t, "exec", "slimfaas", "slimfaas", "explain", "app.wiki")
+		if advice = keptAwake.FindStringSubmatch(output); advice == nil || strings.Contains(output, "s3cret") {
+			return errors.New(output)
+		}
+		return nil
+	})
+	h.expectOutput("explain db.wiki", "ago: app")
+
+	h.edit("wiki/compose.yaml", `      SlimFaas/Host`, "      "+advice[3]+": "+advice[2]+"\n$0")
+	h.up(wiki)
+	h.awaitSleep(wiki)
+	lastMonitorResponse.Store("")
+	eventually(t, "the monitor is told that the site sleeps", func() error {
+		if response := lastMonitorResponse.Load().(string); !strings.Contains(response, "urn:slimfaas:asleep") {
+			return errors.New(response)
+		}
+		return nil
+	})
+	if report, err := h.awaitOutput("doctor --ignore disk-filling", "No problems found"); err != nil ||
+		strings.Contains(report, "note:") {
+		t.Errorf("doctor = %v with\n%s\nwant neither a problem nor a note", err, report)
+	}
+	expectResponse("a phone", visit("DAVx5/4.4"), "Site: wiki")
+	log := h.compose("server", "logs", "slimfaas")
+	if !regexp.MustCompile(`waking.*cause\W+Request`).MatchString(log) || strings.Contains(log, "DAVx5") {
+		t.Errorf("the log has no wake by a request, or names its caller:\n%s", log)
+	}
+
+	h.compose("wiki", "stop")
+	h.expectOutput("ls app.wiki", "Stopped")
+	h.expectOutput("explain app.wiki", "docker compose start")
+	h.compose("wiki", "start")
+	eventually(t, "the site is back", func() error {
+		if response := visit("DAVx5/4.4"); !strings.Contains(response, "Site: wiki") {
+			return errors.New(response)
+		}
+		return nil
+	})
+}
+
 func TestLoginOfOneApplicationHasNoWayAround(t *testing.T) {
 	testkit.SkipIfShort(t)
 	h := newHomeServer(t, "wiki", "photos")
 	h.importTraefik()
-	const heading = "## Keep an application's own middlewares"
+	const heading = "### With an older Traefik"
 	routers, login, _ := strings.Cut(readDocsBlock(t, homeServerPage, heading, "yaml other"), "  middlewares:\n")
 	h.edit("server/routes.yaml", `(?s)^.*?  services:\n`, routers+"  services:\n")
 	h.edit("server/routes.yaml", `  middlewares:\n`, "$0"+login+"\n")
-	h.write("server/users", "ada:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n") // the password is "secret"
-	h.edit("server/compose.yaml", `"./routes.yaml`, `"./users:/users:ro", $0`)
+	h.addLoginFile()
 	h.edit("wiki/compose.yaml", `wiki.example.com`, "$0,old.example.com")
 	h.compose("server", "up", "-d")
 	for _, s := range h.sites {
 		h.up(s)
 	}
-	get := func(host, path string, options ...string) string {
-		args := []string{"-si", "--path-as-is", "-H", "Host: " + host, "http://127.0.0.1" + path}
-		out, _ := exec.CommandContext(t.Context(), "curl", append(args, options...)...).Output() // empty on failure
-		return string(out)
-	}
 	for site, options := range map[string][]string{"wiki": {"-u", "ada:secret"}, "photos": nil} {
 		eventually(t, site+" responds", func() error {
-			if response := get(site+".example.com", "/", options...); !strings.Contains(response, "Site: "+site) {
+			if response := h.get(site+".example.com", "/", options...); !strings.Contains(response, "Site: "+site) {
 				return errors.New(response)
 			}
 			return nil
@@ -189,7 +302,7 @@ func TestLoginOfOneApplicationHasNoWayAround(t *testing.T) {
 		"photos.example.com", "app.example.com", "app.localhost", "slimfaas",
 	} {
 		for _, path := range []string{"/", "/function/app/", "/../function/app.wiki/"} {
-			response := get(host, path, "-H", "X-Forwarded-Host: wiki.example.com", "-H", "Forwarded: host=wiki.example.com")
+			response := h.get(host, path, "-H", "X-Forwarded-Host: wiki.example.com", "-H", "Forwarded: host=wiki.example.com")
 			if response == "" || strings.Contains(response, "Site: wiki") {
 				t.Errorf("%s%s without a login: %q", host, path, response)
 			}
@@ -242,7 +355,7 @@ func TestPrunedFunctionIsMentioned(t *testing.T) {
 	const note = "app was removed while it was asleep"
 	h.expectOutput("explain app.wiki", note)
 	h.compose("server", "restart", "slimfaas")
-	const doctor = "doctor --ignore no-api-keys,unresolved-proxy,disk-filling"
+	const doctor = "doctor --ignore unresolved-proxy,disk-filling"
 	output, err := h.awaitOutput(doctor, "No problems found")
 	h.must(err)
 	advice := regexp.MustCompile(note + "(?s:.*?)run `([^`]+)`").FindStringSubmatch(output)

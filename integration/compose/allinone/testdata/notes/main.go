@@ -38,6 +38,12 @@ func serve(w http.ResponseWriter, r *http.Request) {
 }
 
 func main() {
+	if len(os.Args) > 1 { // a health check
+		if _, err := net.Dial("tcp", "127.0.0.1:8080"); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	http.HandleFunc("/{$}", serve)
 	log.Fatal(http.ListenAndServe(":8080", nil))
 }
