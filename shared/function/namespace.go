@@ -16,11 +16,22 @@ const AnnotationPreview = "SlimFaas/Preview"
 // "true".
 const AnnotationSleepAll = "SlimFaas/SleepAll"
 
-// defaultKeys are the annotations that a Namespace passes on to its functions. None of them opens access. The idle
-// timeout's long name comes first, because it takes precedence.
+// defaultKeys are the annotations that a Namespace passes on to its functions. None of them opens access. Of two
+// synonyms, the one that takes precedence comes first.
 var defaultKeys = []string{
-	AnnotationTimeoutSecondBeforeSetReplicasMin, AnnotationIdleTimeout, AnnotationSchedule, AnnotationReplicasMin,
+	AnnotationTimeoutSecondBeforeSetReplicasMin, AnnotationIdleTimeout, AnnotationSchedule,
+	AnnotationMinIdleReplicas, AnnotationReplicasMin, AnnotationMinActiveReplicas, AnnotationReplicasAtStart,
 	AnnotationWakeGroup, AnnotationWaitingPage, AnnotationNoWakeUserAgents, AnnotationWakeOnDeploy,
+}
+
+// synonyms maps each name of a setting that has two to the other.
+var synonyms = map[string]string{
+	AnnotationIdleTimeout:                       AnnotationTimeoutSecondBeforeSetReplicasMin,
+	AnnotationTimeoutSecondBeforeSetReplicasMin: AnnotationIdleTimeout,
+	AnnotationMinIdleReplicas:                   AnnotationReplicasMin,
+	AnnotationReplicasMin:                       AnnotationMinIdleReplicas,
+	AnnotationMinActiveReplicas:                 AnnotationReplicasAtStart,
+	AnnotationReplicasAtStart:                   AnnotationMinActiveReplicas,
 }
 
 // noHost is an entry of SlimFaas/Host that claims nothing. Unlike an empty list, it keeps /function/NAME/ closed to
@@ -70,18 +81,19 @@ func ParseNamespace(annotations map[string]string) Namespace {
 // Mistakes returns Problems and Warnings as lines.
 func (n *Namespace) Mistakes() []string { return slices.Concat(n.Problems.Strings(), n.Warnings) }
 
-// readDefaults returns those of defaultKeys that are valid, with the idle timeout under one of its names.
+// readDefaults returns those of defaultKeys that are valid, with each setting under one of its names.
 func (a annotationSet) readDefaults() map[string]string {
 	defaults := map[string]string{}
 	for _, key := range defaultKeys {
 		if _, isSet := a.text(key); !isSet {
 			continue
 		}
-		if key == AnnotationIdleTimeout && defaults[AnnotationTimeoutSecondBeforeSetReplicasMin] != "" {
-			a.readIdleTimeout(0) // for its warning
-			continue
+		setting := map[string]string{key: a.values[key]}
+		preferred, isOverridden := defaults[synonyms[key]]
+		if isOverridden {
+			setting[synonyms[key]] = preferred // for the warning that they differ
 		}
-		_, alone := diagnose("default", map[string]string{key: a.values[key]})
+		_, alone := diagnose("default", setting)
 		problems := slices.Concat(alone.allProblems(), alone.tolerated)
 		for _, problem := range problems {
 			a.diag.addProblem(problem.Key, problem.Value, "%s", problem.Want)
@@ -89,7 +101,7 @@ func (a annotationSet) readDefaults() map[string]string {
 		for _, warning := range alone.warnings {
 			a.diag.addWarning("%s", warning)
 		}
-		if len(problems) == 0 {
+		if len(problems) == 0 && !isOverridden {
 			defaults[key] = a.values[key]
 		}
 	}
@@ -186,10 +198,8 @@ func (n *Namespace) WithDefaults(annotations map[string]string) (merged map[stri
 		}
 		origins = append(origins, origin)
 	}
-	_, hasIdleTimeout := own.text(own.idleTimeoutKey())
 	merged = maps.Clone(annotations)
 	for _, key := range defaultKeys {
-		isIdleTimeout := key == AnnotationIdleTimeout || key == AnnotationTimeoutSecondBeforeSetReplicasMin
 		value, isOwn := own.text(key)
 		origin := Origin{
 			Annotation: key,
@@ -197,7 +207,7 @@ func (n *Namespace) WithDefaults(annotations map[string]string) (merged map[stri
 			From:       FromWorkload,
 		}
 		if !isOwn {
-			if origin.Value == "" || (isIdleTimeout && hasIdleTimeout) {
+			if _, hasSynonym := own.text(synonyms[key]); origin.Value == "" || hasSynonym {
 				continue
 			}
 			origin.From = FromNamespace

@@ -226,7 +226,7 @@ func (t *leaderTerm) updateDecisionInputs(
 		readySince, unreadySince := input.ReadySince, input.UnreadySince
 		*input = decide.Function{
 			Name:               name,
-			Spec:               fn.Spec,
+			Spec:               fn.Spec.At(now),
 			HasInvalidConfig:   len(fn.ConfigErrors) > 0,
 			ExternallyManaged:  fn.ExternallyManaged,
 			ManagedBy:          fn.ManagedBy,

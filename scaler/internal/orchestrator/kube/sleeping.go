@@ -34,13 +34,15 @@ type sleepRecords map[string]sleepRecord
 func (r sleepRecord) ref() workloadRef { return workloadRef{r.Namespace, r.Kind, r.Name} }
 
 // wakeReplicaCount returns the number of replicas to start a sleeping workload with. It returns fallback for
-// a workload that is no longer a function and has no SlimFaas/ReplicasAtStart annotation.
+// a workload that is no longer a function and has no active minimum.
 func wakeReplicaCount(o *workloadObject, fallback int) int {
-	if !function.IsFunction(o.annotations) && o.annotations[function.AnnotationReplicasAtStart] == "" {
+	hasMinimum := o.annotations[function.AnnotationReplicasAtStart] != "" ||
+		o.annotations[function.AnnotationMinActiveReplicas] != ""
+	if !function.IsFunction(o.annotations) && !hasMinimum {
 		return fallback
 	}
 	spec, _ := function.Parse(o.name, o.annotations)
-	return max(spec.ReplicasAtStart, spec.ReplicasMin, 1)
+	return spec.ActiveReplicas()
 }
 
 // sleepTracker holds the records of the workloads that SlimFaas scaled to zero. It is safe for concurrent use, but
