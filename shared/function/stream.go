@@ -29,6 +29,29 @@ const maxStreamNameLength = 256
 // StreamNameRule describes the names that ValidStreamName accepts, for error messages.
 const StreamNameRule = "1 to 256 letters, digits, '-', '_' and '.', but not '.' or '..'"
 
+// DeliveryMode says which replicas of a subscriber get a message.
+type DeliveryMode string
+
+// Values of DeliveryMode.
+const (
+	Single       DeliveryMode = ""             // one ready replica
+	BroadcastAny DeliveryMode = "BroadcastAny" // every ready replica, of which one must succeed
+	BroadcastAll DeliveryMode = "BroadcastAll" // every ready replica, of which all must succeed
+)
+
+// String returns the mode as users write it.
+func (m DeliveryMode) String() string { return cmp.Or(string(m), "Single") }
+
+// parseDeliveryMode parses the name of a mode, in any letter case.
+func parseDeliveryMode(text string) (DeliveryMode, bool) {
+	for _, mode := range [...]DeliveryMode{Single, BroadcastAny, BroadcastAll} {
+		if strings.EqualFold(strings.TrimSpace(text), mode.String()) {
+			return mode, true
+		}
+	}
+	return Single, false
+}
+
 // StreamSubscription subscribes a function to a stream, and holds the policy that the function asks for.
 type StreamSubscription struct {
 	Name string `json:"Name"`
@@ -37,6 +60,8 @@ type StreamSubscription struct {
 	// MaxAgeSeconds and MaxLength limit how long messages are retained, and how many. Both are positive.
 	MaxAgeSeconds int `json:"MaxAgeSeconds"`
 	MaxLength     int `json:"MaxLength"`
+
+	DeliveryMode DeliveryMode `json:"DeliveryMode,omitempty"`
 }
 
 // ValidStreamName reports whether name follows StreamNameRule.
@@ -61,6 +86,11 @@ func (s *Specification) StreamSubscription(name string) (StreamSubscription, boo
 		}
 	}
 	return StreamSubscription{}, false
+}
+
+// HasBroadcasts reports whether the function wants a stream's messages on every replica.
+func (s *Specification) HasBroadcasts() bool {
+	return slices.ContainsFunc(s.SubscribeStreams, func(sub StreamSubscription) bool { return sub.DeliveryMode != Single })
 }
 
 // VisibilityOnJoining returns the visibility that one of SubscribeStreams asks of a stream that exists. A name without
@@ -100,19 +130,30 @@ func (a annotationSet) readStreamValues(spec *Specification) {
 			name = item
 			visibility = spec.DefaultVisibility
 		}
+		mode, isModeValid := Single, true
+		if before, after, hasMode := strings.Cut(name, ":"); ok && hasMode {
+			name = strings.TrimSpace(before)
+			mode, isModeValid = parseDeliveryMode(after)
+		}
 		earlier, isRepeated := spec.StreamSubscription(name)
 		switch {
 		case !ValidStreamName(name):
-			a.diag.addProblem(key, item, "stream names of %s, each optionally after Public: or Private:", StreamNameRule)
+			a.diag.addProblem(key, item, "stream names of %s, each optionally after Public: or Private:, "+
+				"which a mode needs, as in Public:news:BroadcastAll", StreamNameRule)
+		case !isModeValid:
+			a.diag.addProblem(key, item, "the mode Single, BroadcastAny or BroadcastAll after the stream's name")
 		case isRepeated && earlier.Visibility != visibility:
 			a.diag.addProblem(key, item, "one visibility for the stream %s, which is listed twice", name)
 			spec.SubscribeStreams[slices.Index(spec.SubscribeStreams, earlier)].Visibility = Private
+		case isRepeated && earlier.DeliveryMode != mode:
+			a.diag.addProblem(key, item, "one mode for the stream %s, which is listed twice", name)
 		case !isRepeated:
 			spec.SubscribeStreams = append(spec.SubscribeStreams, StreamSubscription{
 				Name:          name,
 				Visibility:    visibility,
 				MaxAgeSeconds: int(maxAge / time.Second),
 				MaxLength:     maxLength,
+				DeliveryMode:  mode,
 			})
 			if !ok && visibility == Public {
 				spec.StreamsWithoutPrefix = append(spec.StreamsWithoutPrefix, name)

@@ -8,13 +8,16 @@ import (
 
 func TestStreamSubscriptions(t *testing.T) {
 	spec, problems := Parse("billing", map[string]string{
-		AnnotationSubscribeStream:   "Private:orders, public:Notes.v2,plain,plain",
+		AnnotationSubscribeStream: "Private:orders, public:Notes.v2,plain,plain," +
+			"Public:one:single,Public:any: broadcastany,Private:all:BroadcastAll,Public:BroadcastAll",
 		AnnotationDefaultVisibility: "Private",
 		AnnotationStreamMaxAge:      "2d",
 	})
 	want := []StreamSubscription{
-		{"orders", Private, 172800, 2147483647}, {"Notes.v2", Public, 172800, 2147483647},
-		{"plain", Private, 172800, 2147483647},
+		{"orders", Private, 172800, 2147483647, Single}, {"Notes.v2", Public, 172800, 2147483647, Single},
+		{"plain", Private, 172800, 2147483647, Single}, {"one", Public, 172800, 2147483647, Single},
+		{"any", Public, 172800, 2147483647, BroadcastAny}, {"all", Private, 172800, 2147483647, BroadcastAll},
+		{"BroadcastAll", Public, 172800, 2147483647, Single},
 	}
 	if len(problems) > 0 {
 		t.Fatalf("problems of Parse() = %v, want none", problems)
@@ -33,7 +36,7 @@ func TestStreamSubscriptions(t *testing.T) {
 		t.Errorf("SubscribeStreams after encoding = %+v, want %+v", decoded.SubscribeStreams, want)
 	}
 	spec, _ = Parse("billing", map[string]string{AnnotationSubscribeStream: "a", AnnotationStreamMaxLength: "5"})
-	wantDefaults := StreamSubscription{"a", Public, 604800, 5}
+	wantDefaults := StreamSubscription{"a", Public, 604800, 5, Single}
 	if got, _ := spec.StreamSubscription("a"); got != wantDefaults {
 		t.Errorf("StreamSubscription(a) = %+v, want %+v", got, wantDefaults)
 	}
@@ -45,7 +48,9 @@ func TestInvalidStreamAnnotationsLeaveFunctionRunning(t *testing.T) {
 		{AnnotationStreamMaxLength, "0"}, {AnnotationStreamMaxLength, "many"},
 		{AnnotationSubscribeStream, ".."}, {AnnotationSubscribeStream, "a b"}, {AnnotationSubscribeStream, "Privat:a"},
 		{AnnotationSubscribeStream, "Private:"}, {AnnotationSubscribeStream, strings.Repeat("a", 257)},
-		{AnnotationSubscribeStream, "Public:a,Private:a"},
+		{AnnotationSubscribeStream, "Public:a,Private:a"}, {AnnotationSubscribeStream, "a:BroadcastAll"},
+		{AnnotationSubscribeStream, "Public:a:Broadcast"}, {AnnotationSubscribeStream, "Public:a:"},
+		{AnnotationSubscribeStream, "Private:a,Private:a:BroadcastAll"},
 	} {
 		annotations := map[string]string{AnnotationSubscribeStream: "orders"}
 		annotations[c[0]] = c[1]

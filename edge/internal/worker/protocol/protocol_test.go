@@ -133,7 +133,10 @@ func TestInvalidRegistrationIsRefusedWithReason(t *testing.T) {
 		`{"functionName":"a","configuration":{"numberParallelRequest":0}}`:   "at least 1",
 		`{"functionName":"a","configuration":{"numberParallelRequest":"x"}}`: "cannot be a JSON string",
 
-		`{"functionName":"a","configuration":{"subscribeStreams":[".."]}}`:                            "1 to 256",
+		`{"functionName":"a","configuration":{"subscribeStreams":[".."]}}`:                                       "1 to 256",
+		`{"functionName":"a","configuration":{"subscribeStreams":[{"name":"a","deliveryMode":"BroadcastAll"}]}}`: "broadcasts",
+		`{"functionName":"a","configuration":{"subscribeStreams":[{"name":"a","deliveryMode":1}]}}`:              "broadcasts",
+
 		`{"functionName":"a","configuration":{"subscribeStreams":[null]}}`:                            "1 to 256",
 		`{"functionName":"a","configuration":{"subscribeStreams":["a"],"streamMaxLength":0}}`:         "at least 1",
 		`{"functionName":"a","configuration":{"subscribeStreams":["a"],"streamMaxAgeSeconds":-1}}`:    "at least 1",

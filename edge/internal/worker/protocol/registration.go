@@ -95,6 +95,8 @@ type visibilityRule struct {
 	Name       string    `json:"Name"`
 	Path       string    `json:"Path"`
 	Visibility enumValue `json:"Visibility"`
+	// DeliveryMode is only for a stream.
+	DeliveryMode enumValue `json:"DeliveryMode"`
 }
 
 func (r *visibilityRule) UnmarshalJSON(b []byte) error {
@@ -239,6 +241,9 @@ func (r *Registration) addStreams(c *workerConfig) error {
 		switch {
 		case !function.ValidStreamName(subscription.Name):
 			return fmt.Errorf("a name in subscribeStreams must consist of %s", function.StreamNameRule)
+		case stream.DeliveryMode.isRestrictive(function.Single.String(), false):
+			return fmt.Errorf("a worker cannot get the broadcasts of %s; leave out deliveryMode, or use subscribeEvents "+
+				"to reach every worker", subscription.Name)
 		case isRepeated && earlier != subscription:
 			return fmt.Errorf("subscribeStreams lists %s as both Public and Private", subscription.Name)
 		case !isRepeated:
