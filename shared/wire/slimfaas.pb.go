@@ -2787,10 +2787,12 @@ type Hello struct {
 	Capacity    *Capacity              `protobuf:"bytes,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Held        []*Held                `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
 	Slots       *SlotReport            `protobuf:"bytes,6,opt,name=slots,proto3" json:"slots,omitempty"` // for every function for which the edge holds or wants slots
-	// supports_streams is true if the edge applies the access rules of stream messages. No other edge is given one.
+	// supports_streams is always true. Without it, the leader of an older release gives the edge no stream message.
 	SupportsStreams bool `protobuf:"varint,7,opt,name=supports_streams,json=supportsStreams,proto3" json:"supports_streams,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// supports_broadcasts is true if the edge obeys Publisher.delivery_mode. No other edge is given a broadcast.
+	SupportsBroadcasts bool `protobuf:"varint,20,opt,name=supports_broadcasts,json=supportsBroadcasts,proto3" json:"supports_broadcasts,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -2868,6 +2870,13 @@ func (x *Hello) GetSlots() *SlotReport {
 func (x *Hello) GetSupportsStreams() bool {
 	if x != nil {
 		return x.SupportsStreams
+	}
+	return false
+}
+
+func (x *Hello) GetSupportsBroadcasts() bool {
+	if x != nil {
+		return x.SupportsBroadcasts
 	}
 	return false
 }
@@ -6949,6 +6958,9 @@ type FunctionRecord struct {
 	// has problems or a misspelled stream annotation. Such a record says nothing about streams, and
 	// the function's subscriptions stay as they are.
 	ListsStreams bool `protobuf:"varint,70,opt,name=lists_streams,json=listsStreams,proto3" json:"lists_streams,omitempty"`
+	// lists_broadcasts is set in place of lists_streams if one of the subscriptions is a broadcast. The queue's leader of
+	// an older release thus neither starts a subscription that it cannot serve, nor ends one. See HasStreamList.
+	ListsBroadcasts bool `protobuf:"varint,71,opt,name=lists_broadcasts,json=listsBroadcasts,proto3" json:"lists_broadcasts,omitempty"`
 	// wake_loop is how many times in a row the function was woken right after it went to sleep. It is 0 unless that has
 	// happened often enough to be a problem.
 	WakeLoop uint32 `protobuf:"varint,80,opt,name=wake_loop,json=wakeLoop,proto3" json:"wake_loop,omitempty"`
@@ -7240,6 +7252,13 @@ func (x *FunctionRecord) GetGroupHolder() string {
 func (x *FunctionRecord) GetListsStreams() bool {
 	if x != nil {
 		return x.ListsStreams
+	}
+	return false
+}
+
+func (x *FunctionRecord) GetListsBroadcasts() bool {
+	if x != nil {
+		return x.ListsBroadcasts
 	}
 	return false
 }
@@ -12002,7 +12021,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"not_leader\x18\a \x01(\v2\x16.slimfaas.v1.NotLeaderH\x00R\tnotLeader\x12.\n" +
 	"\x05slots\x18\b \x01(\v2\x16.slimfaas.v1.SlotOrderH\x00R\x05slotsB\x06\n" +
-	"\x04down\"\x8b\x02\n" +
+	"\x04down\"\xbc\x02\n" +
 	"\x05Hello\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
@@ -12010,7 +12029,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bcapacity\x18\x04 \x01(\v2\x15.slimfaas.v1.CapacityR\bcapacity\x12%\n" +
 	"\x04held\x18\x05 \x03(\v2\x11.slimfaas.v1.HeldR\x04held\x12-\n" +
 	"\x05slots\x18\x06 \x01(\v2\x17.slimfaas.v1.SlotReportR\x05slots\x12)\n" +
-	"\x10supports_streams\x18\a \x01(\bR\x0fsupportsStreams\"%\n" +
+	"\x10supports_streams\x18\a \x01(\bR\x0fsupportsStreams\x12/\n" +
+	"\x13supports_broadcasts\x18\x14 \x01(\bR\x12supportsBroadcasts\"%\n" +
 	"\bCapacity\x12\x19\n" +
 	"\bmax_held\x18\x01 \x01(\rR\amaxHeld\",\n" +
 	"\x04Held\x12\x0e\n" +
@@ -12336,7 +12356,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd2\x0e\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xfd\x0e\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -12372,7 +12392,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rignored_hosts\x18e \x03(\tR\fignoredHosts\x12\x15\n" +
 	"\x05alias\x18\xac\x01 \x01(\tR\x05alias\x12!\n" +
 	"\fgroup_holder\x18< \x01(\tR\vgroupHolder\x12#\n" +
-	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12\x1b\n" +
+	"\rlists_streams\x18F \x01(\bR\flistsStreams\x12)\n" +
+	"\x10lists_broadcasts\x18G \x01(\bR\x0flistsBroadcasts\x12\x1b\n" +
 	"\twake_loop\x18P \x01(\rR\bwakeLoop\x12>\n" +
 	"\roperator_stop\x18Z \x01(\v2\x19.slimfaas.v1.OperatorStopR\foperatorStop\x12(\n" +
 	"\x10longest_drain_ms\x18[ \x01(\x04R\x0elongestDrainMs\x12.\n" +

@@ -138,8 +138,10 @@ type Publisher struct {
 	// subscribed_by_annotation is not stored. The leader sets it in a grant, unless an operator subscribed the function.
 	SubscribedByAnnotation bool `protobuf:"varint,4,opt,name=subscribed_by_annotation,json=subscribedByAnnotation" json:"subscribed_by_annotation,omitempty"`
 	Forwarded              bool `protobuf:"varint,5,opt,name=forwarded" json:"forwarded,omitempty"` // a replica has sent it with X-Forwarded-For, so it reaches no path that a rule makes private
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// delivery_mode is not stored. The leader sets it in the grant of a broadcast, to a function.DeliveryMode.
+	DeliveryMode  string `protobuf:"bytes,6,opt,name=delivery_mode,json=deliveryMode" json:"delivery_mode,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Publisher) Reset() {
@@ -205,6 +207,13 @@ func (x *Publisher) GetForwarded() bool {
 		return x.Forwarded
 	}
 	return false
+}
+
+func (x *Publisher) GetDeliveryMode() string {
+	if x != nil {
+		return x.DeliveryMode
+	}
+	return ""
 }
 
 // StoredAnswer is a function's response, kept for its caller, or its beginning, kept with a dead letter.
@@ -409,13 +418,14 @@ const file_stored_proto_rawDesc = "" +
 	"\aproject\x18\x15 \x01(\tR\aproject\x124\n" +
 	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\x12\x1f\n" +
 	"\vno_callback\x18\x16 \x01(\bR\n" +
-	"noCallback\"\xeb\x01\n" +
+	"noCallback\"\x90\x02\n" +
 	"\tPublisher\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
 	"\vcredentials\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\vcredentials\x123\n" +
 	"\x15credentials_namespace\x18\x03 \x01(\tR\x14credentialsNamespace\x128\n" +
 	"\x18subscribed_by_annotation\x18\x04 \x01(\bR\x16subscribedByAnnotation\x12\x1c\n" +
-	"\tforwarded\x18\x05 \x01(\bR\tforwarded\"\x83\x01\n" +
+	"\tforwarded\x18\x05 \x01(\bR\tforwarded\x12#\n" +
+	"\rdelivery_mode\x18\x06 \x01(\tR\fdeliveryMode\"\x83\x01\n" +
 	"\fStoredAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12-\n" +
 	"\aheaders\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +

@@ -20,3 +20,6 @@ const (
 	// PublishKeyOverQuota means that the message was stored without its key.
 	PublishKeyOverQuota = "key over quota"
 )
+
+// HasStreamList reports whether the SubscribeStreams of the record's specification is complete and valid.
+func (r *FunctionRecord) HasStreamList() bool { return r.GetListsStreams() || r.GetListsBroadcasts() }

@@ -413,8 +413,10 @@ type StreamSubscribe struct {
 	MaxAgeMs  int64                  `protobuf:"varint,5,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"` // 0 if the subscriber has no say in the retention
 	MaxLength uint64                 `protobuf:"varint,6,opt,name=max_length,json=maxLength,proto3" json:"max_length,omitempty"`
 	// The version of the function's record. An older record does not end the subscription.
-	RecordEpoch   uint64 `protobuf:"varint,7,opt,name=record_epoch,json=recordEpoch,proto3" json:"record_epoch,omitempty"`
-	RecordSeq     uint64 `protobuf:"varint,8,opt,name=record_seq,json=recordSeq,proto3" json:"record_seq,omitempty"`
+	RecordEpoch uint64 `protobuf:"varint,7,opt,name=record_epoch,json=recordEpoch,proto3" json:"record_epoch,omitempty"`
+	RecordSeq   uint64 `protobuf:"varint,8,opt,name=record_seq,json=recordSeq,proto3" json:"record_seq,omitempty"`
+	// delivery_mode is a function.DeliveryMode. It applies while the function's record lacks the stream. See Version6.
+	DeliveryMode  string `protobuf:"bytes,9,opt,name=delivery_mode,json=deliveryMode,proto3" json:"delivery_mode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -503,6 +505,13 @@ func (x *StreamSubscribe) GetRecordSeq() uint64 {
 		return x.RecordSeq
 	}
 	return 0
+}
+
+func (x *StreamSubscribe) GetDeliveryMode() string {
+	if x != nil {
+		return x.DeliveryMode
+	}
+	return ""
 }
 
 // StreamRewind restarts a subscription at a message number, or else at the first message that is not older than a time.
@@ -961,7 +970,7 @@ const file_streams_proto_rawDesc = "" +
 	"key_ttl_ms\x18\f \x01(\x03R\bkeyTtlMs\x12\x19\n" +
 	"\bmax_keys\x18\r \x01(\x04R\amaxKeys\x12!\n" +
 	"\fordering_key\x18\x0e \x01(\x06R\vorderingKeyB\v\n" +
-	"\t_audience\"\xfc\x01\n" +
+	"\t_audience\"\xa1\x02\n" +
 	"\x0fStreamSubscribe\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x18\n" +
 	"\aprivate\x18\x02 \x01(\bR\aprivate\x12\x1a\n" +
@@ -973,7 +982,8 @@ const file_streams_proto_rawDesc = "" +
 	"max_length\x18\x06 \x01(\x04R\tmaxLength\x12!\n" +
 	"\frecord_epoch\x18\a \x01(\x04R\vrecordEpoch\x12\x1d\n" +
 	"\n" +
-	"record_seq\x18\b \x01(\x04R\trecordSeq\"?\n" +
+	"record_seq\x18\b \x01(\x04R\trecordSeq\x12#\n" +
+	"\rdelivery_mode\x18\t \x01(\tR\fdeliveryMode\"?\n" +
 	"\fStreamRewind\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\"\x85\x03\n" +

@@ -274,10 +274,11 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 	c := &connection{nodeName: node, stream: stream, wakeWriter: notify.NewSignal(), sentCapacity: d.capacityLocked()}
 	c.openedAt = time.Now()
 	return c, &wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
-		Name:            d.opts.EdgeName,
-		Incarnation:     d.incarnation,
-		Address:         d.opts.Address,
-		SupportsStreams: true,
+		Name:               d.opts.EdgeName,
+		Incarnation:        d.incarnation,
+		Address:            d.opts.Address,
+		SupportsStreams:    true,
+		SupportsBroadcasts: true,
 		// Held tells the leader which attempts this edge still has from earlier streams.
 		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity},
 		Held:     listAttempts(d.heldAttempts, d.expectedFirstAttempts),

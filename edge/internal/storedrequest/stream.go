@@ -37,7 +37,7 @@ func PrepareStreamMessage(stored *wire.StoredRequest, record *wire.FunctionRecor
 	subscription := access.StreamSubscription{
 		Stream:                headerValue(stored, wire.HeaderStreamName),
 		Spec:                  spec,
-		IsDeclaredButUnlisted: publisher.GetSubscribedByAnnotation() && !record.GetListsStreams(),
+		IsDeclaredButUnlisted: publisher.GetSubscribedByAnnotation() && !record.HasStreamList(),
 	}
 	resource := access.Resource{Path: stored.GetPath(), Subscription: &subscription}
 	return access.Decide(&access.Principal{}, access.DeliverMessage, resource) == access.Allow

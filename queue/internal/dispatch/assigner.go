@@ -51,6 +51,7 @@ type assigner struct {
 	expiryTrackedCalls  map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
 	nextCallExpiryAt    time.Time                 // when the earliest of callExpiries is due, on the monotonic clock
 	firstBusyResponseAt map[raftcmd.ID]time.Time  // each call's first busy response (e.g. 429) without Retry-After
+	withheldBroadcasts  map[raftcmd.ID]struct{}   // the unfinished calls that were withheld from an older edge
 	hadSucceeded        map[string]bool           // by function: a call had succeeded before this node became leader
 	lastAttemptAt       map[string]time.Time      // by function, from before its queue was created
 	leaderSince         time.Time
@@ -93,6 +94,7 @@ func newAssigner(
 		expiryTrackedCalls:  map[raftcmd.ID]struct{}{},
 		callExpiries:        priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
 		firstBusyResponseAt: map[raftcmd.ID]time.Time{},
+		withheldBroadcasts:  map[raftcmd.ID]struct{}{},
 		hadSucceeded:        map[string]bool{},
 		lastAttemptAt:       map[string]time.Time{},
 		leaderSince:         now,
@@ -184,6 +186,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	isWaiting := c.Call.State == fsm.Queued || c.Call.State == fsm.Delayed
 	if !isWaiting {
 		delete(a.firstBusyResponseAt, c.Call.ID)
+		delete(a.withheldBroadcasts, c.Call.ID)
 		a.failedResponses.remove(c.Call.ID)
 	}
 	if c.Call.State == fsm.Succeeded || (c.Call.State == fsm.Dead && currentAttempt != nil) {

@@ -81,7 +81,7 @@ type session struct {
 	attemptsHash        uint64      // sum of the grantHash of all attempts; the edge's heartbeats carry the same sum
 	missingAttemptCount int         // number of attempts with timesMissingFromEdge > 0
 	stream              *edgeStream // nil while the edge is not connected
-	supportsStreams     bool        // the edge applies the access rules of stream messages, unlike older releases
+	supportsBroadcasts  bool        // false for an edge of an older release
 }
 
 func newSession(s fsm.Session, now time.Time) *session {

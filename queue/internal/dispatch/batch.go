@@ -7,7 +7,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
-	"github.com/slimfaas/slimfaas/shared/api/callid"
 )
 
 // maxBatchCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
@@ -112,11 +111,11 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
 			edge = workerEdge
 		}
-		if callid.ID(call.id).IsStreamDelivery() {
-			edge = a.edgeForMessage(q, replica, edge)
+		if _, isBroadcast := a.withheldBroadcasts[call.id]; isBroadcast {
+			edge = a.pickEdge(true)
 		}
 		if edge == nil {
-			a.postponeMessage(q, call, now)
+			a.postponeBroadcast(q, call, now)
 			continue
 		}
 		q.rate.take(call.id, now, q.dueCount() > 0)
@@ -132,14 +131,14 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 	return grants
 }
 
-// pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full. If needsStreams is
-// true, it considers only edges that support streams.
-func (a *assigner) pickEdge(needsStreams bool) *session {
+// pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full. If isForBroadcast is
+// true, it considers only edges that support broadcasts.
+func (a *assigner) pickEdge(isForBroadcast bool) *session {
 	var leastLoaded *session
 	for i := range a.connectedEdges {
 		edge := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
 		if edge.isExpiring || edge.stream == nil || edge.stream.closed || edge.load >= int(edge.capacity) ||
-			(needsStreams && !edge.supportsStreams) {
+			(isForBroadcast && !edge.supportsBroadcasts) {
 			continue
 		}
 		if leastLoaded == nil || edge.load < leastLoaded.load {

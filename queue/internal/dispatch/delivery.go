@@ -56,11 +56,13 @@ func (d *Dispatcher) isForOtherNamespace(att *attempt, functionName string, isFo
 
 // readPayload returns the stored request that an edge sends for an attempt. If the call delivers a stream message,
 // the request gets the headers that name the message. spec is nil if the function has left the table.
-func (d *Dispatcher) readPayload(att *attempt, spec *function.Specification, isForWorker bool) ([]byte, error) {
-	payload, err := d.config.Raft.Payload(att.PayloadSeq())
+func (d *Dispatcher) readPayload(
+	att *attempt, spec *function.Specification, isForWorker bool,
+) (payload []byte, isBroadcast bool, err error) {
+	payload, err = d.config.Raft.Payload(att.PayloadSeq())
 	delivery, isDelivery := stream.DeliveryOf(att.Call)
 	if err != nil || !isDelivery {
-		return payload, err
+		return payload, false, err
 	}
 	headers := []*wire.Header{
 		{Name: wire.HeaderStreamName, Values: []string{stream.ShortName(delivery.Stream)}},
@@ -69,30 +71,34 @@ func (d *Dispatcher) readPayload(att *attempt, spec *function.Specification, isF
 	if isForWorker && d.config.IsOpenToExternalWorkers(delivery) {
 		headers = append(headers, &wire.Header{Name: wire.HeaderEventPublic, Values: []string{"true"}})
 	}
-	publisher := &wire.Publisher{SubscribedByAnnotation: d.isSubscribedByAnnotation(att.Function, spec, delivery.Stream)}
+	publisher := d.describeSubscription(att.Function, spec, delivery.Stream)
 	// Decoding two concatenated protobuf messages merges their fields.
 	additions := &wire.StoredRequest{Headers: headers, Publisher: publisher}
 	payload, err = proto.MarshalOptions{}.MarshalAppend(payload, additions)
 	if err != nil {
-		return nil, fmt.Errorf("adding the headers of a stream message: %w", err)
+		return nil, false, fmt.Errorf("adding the headers of a stream message: %w", err)
 	}
-	return payload, nil
+	return payload, publisher.GetDeliveryMode() != "", nil
 }
 
-// isSubscribedByAnnotation reports whether a function's subscription comes from its annotation, and not from an
-// operator's request. spec lacks the stream if the annotation has a typo, or while an older scaler leads.
-func (d *Dispatcher) isSubscribedByAnnotation(storedName string, spec *function.Specification, name string) (ok bool) {
+// describeSubscription returns what an edge must know of a function's subscription to a stream. spec lacks the stream
+// if an operator has made the subscription, if the annotation has a typo, or while an older scaler leads. The stored
+// settings apply then.
+func (d *Dispatcher) describeSubscription(
+	storedName string, spec *function.Specification, name string,
+) *wire.Publisher {
 	if spec != nil {
-		_, ok = spec.StreamSubscription(stream.ShortName(name))
+		if declared, ok := spec.StreamSubscription(stream.ShortName(name)); ok {
+			return &wire.Publisher{SubscribedByAnnotation: true, DeliveryMode: string(declared.DeliveryMode)}
+		}
 	}
-	if ok {
-		return true
-	}
+	var stored *wire.StreamSubscribe
 	d.config.Raft.View(func(m *fsm.Machine) {
-		s := fsm.StateOf[*stream.State](m).Stream(name)
-		ok = s != nil && s.IsDeclaredBy(storedName)
+		if s := fsm.StateOf[*stream.State](m).Stream(name); s != nil {
+			stored = s.Settings(storedName)
+		}
 	})
-	return ok
+	return &wire.Publisher{SubscribedByAnnotation: stored.GetDeclared(), DeliveryMode: stored.GetDeliveryMode()}
 }
 
 // addStreamBacklogs adds to demands the stream messages that are not calls yet. Those that no replica could start

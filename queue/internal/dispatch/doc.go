@@ -92,6 +92,8 @@
 // # Stream messages
 //
 // A stream's message is delivered like any other call, and gets the stream's headers when its grant is sent.
+// A broadcast is one attempt too, with a slot of one replica. Its edge also sends it to the others, and reports one
+// result.
 //
 // A dead letter outlives its subscription, and its function's name can pass to another namespace. The leader therefore
 // checks the namespace again before it sends a private message, or any message for a worker, and ends the attempt with

@@ -91,7 +91,7 @@ func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now 
 	s.stream = newEdgeStream()
 	// MaxHeld is the number of grants that the edge accepts at a time, and Held lists those that it has.
 	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxEdgeCapacity)
-	s.supportsStreams = hello.GetSupportsStreams()
+	s.supportsBroadcasts = hello.GetSupportsBroadcasts()
 	a.connectedEdges = append(a.connectedEdges, s)
 	s.stream.enqueue(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{
 		Session: s.ID,

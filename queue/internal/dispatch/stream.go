@@ -237,7 +237,7 @@ func (d *Dispatcher) writeLoop(
 func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.DeliverDown) error) error {
 	shouldSend, timeout := false, time.Duration(0)
 	var functionName, workload string
-	var isForWorker bool
+	var isForWorker, edgeCanBroadcast bool
 	var spec *function.Specification
 	isLeader := d.withAssigner(a, func(now time.Time) {
 		shouldSend, timeout = a.tryBeginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
@@ -246,6 +246,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		functionName, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 		_, isForWorker = att.functionQueue.WorkerSessions[att.Replica]
 		spec = att.functionQueue.Spec
+		edgeCanBroadcast = att.session != nil && att.session.supportsBroadcasts
 	})
 	if !isLeader {
 		return ErrNotLeading
@@ -259,10 +260,15 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.wakeProposer.Send()
 		return nil
 	}
-	payload, err := d.readPayload(att, spec, isForWorker)
+	payload, isBroadcast, err := d.readPayload(att, spec, isForWorker)
 	if err != nil {
 		d.log.Error("reading call payload failed", "fn", att.Function, "id", att.ID.String(), "err", err)
 		d.withAssigner(a, func(now time.Time) { a.finishAttempt(att, unreadableResult(err), now) })
+		d.wakeProposer.Send()
+		return nil
+	}
+	if isBroadcast && !edgeCanBroadcast {
+		d.withAssigner(a, func(now time.Time) { a.withholdBroadcast(att, now) })
 		d.wakeProposer.Send()
 		return nil
 	}

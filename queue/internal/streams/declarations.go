@@ -33,7 +33,7 @@ func declarationOf(entry *functiontable.Entry) declaration {
 		namespace:   NamespaceOf(entry.Record),
 		environment: entry.Record.GetNamespace(),
 		joinsOnly:   entry.Spec.JoinsStreamsOnly,
-		isComplete:  entry.Record.GetListsStreams() && len(entry.Record.GetProblems()) == 0 && entry.Err == nil,
+		isComplete:  entry.Record.HasStreamList() && len(entry.Record.GetProblems()) == 0 && entry.Err == nil,
 		unprefixed:  entry.Spec.StreamsWithoutPrefix,
 	}
 }

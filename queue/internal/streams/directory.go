@@ -76,15 +76,17 @@ func (d Directory) nameIn(namespace, shortName string) string {
 	}
 	bare := d.state.Stream(shortName)
 	isUsed := bare != nil && slices.Contains(d.bareUsers(bare), namespace)
-	if isUsed || !d.rules.AreApart || d.hasOlderNode() {
+	if isUsed || !d.rules.AreApart || d.hasNodeBefore(stream.Version5) {
 		return shortName
 	}
 	return qualified
 }
 
-// hasOlderNode reports whether a queue node is known to lack stream.Version5. While that is unknown, nothing is
-// proposed.
-func (d Directory) hasOlderNode() bool { return d.kindVersion > 0 && d.kindVersion < stream.Version5 }
+// hasNodeBefore reports whether a queue node is known to lack a version of stream.Kind. While that is unknown, nothing
+// is proposed.
+func (d Directory) hasNodeBefore(version uint8) bool {
+	return d.kindVersion > 0 && d.kindVersion < version
+}
 
 func scopeOf(s *stream.Stream) api.Scope {
 	namespace, isPrivate := s.Owner()
@@ -197,7 +199,7 @@ func (d Directory) addSharedAudience(target Target) Target {
 	switch {
 	case target.Audience == nil || *target.Audience == "" || d.rules.Shared() == "":
 	case !slices.Contains(d.state.Stream(target.Name).Users(), ""):
-	case d.hasOlderNode():
+	case d.hasNodeBefore(stream.Version5):
 		target.Audience = nil
 	default:
 		target.Audience = new(*target.Audience + stream.AndOwn)

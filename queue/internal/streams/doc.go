@@ -10,6 +10,7 @@
 // record has reached the leader.
 //
 //   - A record that has problems changes nothing.
+//   - A broadcast subscription starts only once every queue node can deliver it.
 //   - If a valid record lacks the annotation, the subscription ends, unless an operator created it or the record is
 //     older than the one that did.
 //   - If a function has been absent for QUEUE_ORPHAN_DEAD_AFTER and for the stream's maximum age, its subscription

@@ -213,6 +213,9 @@ func (l *leaderLoop) makePlan() *planner {
 	slices.SortStableFunc(p.refusals, func(a, b Refusal) int { return cmp.Compare(a.Stream, b.Stream) })
 	l.missingSince = stillMissing
 	l.longAbsent.Store(&longAbsent)
+	if p.awaitsUpgrade {
+		l.schedulePass(now.Add(retryInterval))
+	}
 	if p.nextDeletionUnixMs != 0 {
 		l.schedulePass(time.UnixMilli(p.nextDeletionUnixMs))
 	}

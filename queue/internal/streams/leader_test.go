@@ -32,7 +32,7 @@ func (n *fullDiskNode) Propose(context.Context, []raftcmd.Command) ([]fsm.Result
 
 func TestLeaderWaitsAfterFailingToEndSubscription(t *testing.T) {
 	node, functions := &fullDiskNode{machine: fsm.New(stream.Kind)}, functiontable.New()
-	converge(t, node.machine, parseTable("a:public", 1))
+	converge(t, node.machine, parseTable("a:public", 1), stream.Kind.Version)
 	functions.MarkSynced()
 	start := time.Now()
 	loop := leaderLoop{

@@ -40,6 +40,8 @@ type planner struct {
 	refusals []Refusal
 	// nextDeletionUnixMs is when the first unused stream is to be deleted, or 0.
 	nextDeletionUnixMs int64
+	// awaitsUpgrade means that a broadcast subscription waits for the upgrade of a queue node.
+	awaitsUpgrade bool
 	// streamCount and subscriptionCount include what the commands add.
 	streamCount, subscriptionCount int
 }
@@ -62,11 +64,12 @@ func (r request) joining(isStreamPrivate bool) request {
 
 func (r request) settings() *wire.StreamSubscribe {
 	settings := &wire.StreamSubscribe{
-		Namespace:   r.namespace,
-		Private:     r.isPrivate(),
-		Declared:    true,
-		RecordEpoch: r.version.GetEpoch(),
-		RecordSeq:   r.version.GetSeq(),
+		Namespace:    r.namespace,
+		Private:      r.isPrivate(),
+		Declared:     true,
+		RecordEpoch:  r.version.GetEpoch(),
+		RecordSeq:    r.version.GetSeq(),
+		DeliveryMode: string(r.wanted.DeliveryMode),
 	}
 	if !r.joinsOnly {
 		settings.MaxAgeMs = (time.Duration(max(1, r.wanted.MaxAgeSeconds)) * time.Second).Milliseconds()
@@ -82,7 +85,8 @@ func (p *planner) plan() {
 		f := p.functions[storedName]
 		for _, wanted := range f.streams {
 			for _, name := range p.streamsFor(storedName, f, wanted) {
-				requestsByStream[name] = append(requestsByStream[name], request{f, storedName, wanted})
+				r := p.deferIfUnsupported(name, request{f, storedName, wanted})
+				requestsByStream[name] = append(requestsByStream[name], r)
 			}
 		}
 	}
@@ -107,6 +111,19 @@ func (p *planner) plan() {
 			p.planDeletionIfUnused(s)
 		}
 	}
+}
+
+// deferIfUnsupported keeps a broadcast subscription from starting while an older node may become the leader, which
+// would deliver each message to one replica. It returns the request that is to be planned.
+func (p *planner) deferIfUnsupported(name string, r request) request {
+	if r.isComplete && r.wanted.DeliveryMode != function.Single && p.hasNodeBefore(stream.Version6) {
+		r.isComplete = false
+		p.awaitsUpgrade = true
+		if s := p.state.Stream(name); s == nil || s.Settings(r.storedName) == nil {
+			p.refuse(name, r, "a queue node runs an older release, which cannot broadcast; finish the upgrade of the queue")
+		}
+	}
+	return r
 }
 
 // streamsFor returns the stream that a declaration means, and any namesake to which it has subscribed the function
@@ -313,5 +330,6 @@ func isOlder(version *wire.Version, settings *wire.StreamSubscribe) bool {
 // haveSameEffect compares settings without the version of their record, which changes with every replica.
 func haveSameEffect(a, b *wire.StreamSubscribe) bool {
 	return a.GetDeclared() == b.GetDeclared() && a.GetNamespace() == b.GetNamespace() &&
-		a.GetMaxAgeMs() == b.GetMaxAgeMs() && a.GetMaxLength() == b.GetMaxLength()
+		a.GetMaxAgeMs() == b.GetMaxAgeMs() && a.GetMaxLength() == b.GetMaxLength() &&
+		a.GetDeliveryMode() == b.GetDeliveryMode()
 }

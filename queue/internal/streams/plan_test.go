@@ -29,6 +29,9 @@ func parseTable(text string, version uint64) map[string]tableFunction {
 		if has("long") {
 			wanted.MaxLength = 99
 		}
+		if has("broadcast") {
+			wanted.DeliveryMode = function.BroadcastAll
+		}
 		if has("team") {
 			f.namespace = "team"
 		}
@@ -47,12 +50,13 @@ func parseTable(text string, version uint64) map[string]tableFunction {
 }
 
 // converge plans and applies commands until none is left, and describes the stream.
-func converge(t *testing.T, m *fsm.Machine, functions map[string]tableFunction) string {
+func converge(t *testing.T, m *fsm.Machine, functions map[string]tableFunction, kindVersion uint8) string {
 	t.Helper()
 	state := fsm.StateOf[*stream.State](m)
 	for range 4 {
 		isGone := func(name string, _ time.Duration) bool { return name == "gone" }
-		p := planner{Directory: Directory{state: state}, functions: functions, maxStreams: 1, isGone: isGone}
+		directory := Directory{state: state, kindVersion: kindVersion}
+		p := planner{Directory: directory, functions: functions, maxStreams: 1, isGone: isGone}
 		p.plan()
 		for _, c := range p.commands {
 			command, err := stream.EncodeCommand(c, nil)
@@ -69,6 +73,9 @@ func converge(t *testing.T, m *fsm.Machine, functions map[string]tableFunction) 
 			text = fmt.Sprint(map[bool]string{true: "private ", false: "public "}[s.Info().Private], s.Info().MaxLength)
 			for _, sub := range s.Subscriptions() {
 				text += " " + map[bool]string{false: "suspended:"}[sub.Active] + sub.Function
+				if sub.DeliveryMode != "" {
+					text += ":" + sub.DeliveryMode
+				}
 			}
 		}
 		for _, r := range p.refusals {
@@ -93,6 +100,11 @@ func TestPlan(t *testing.T) {
 		{"incomplete record ends nothing", []string{"a:public", "a:incomplete"}, "public 10 a"},
 		{"incomplete record starts nothing", []string{"a:public,incomplete"}, "missing"},
 		{"stale record ends nothing", []string{"a:public", "a:stale"}, "public 10 a"},
+		{"mode follows the annotation", []string{"a:public", "a:public,broadcast"}, "public 10 a:BroadcastAll"},
+		{"incomplete record keeps the mode", []string{"a:public,broadcast", "a:incomplete"}, "public 10 a:BroadcastAll"},
+		{"older node defers a broadcast", []string{"(older node) a:public b:public,broadcast"}, "public 10 a refused:b"},
+		{"older node ends no broadcast", []string{"a:public,broadcast", "(older node) a:public,broadcast"},
+			"public 10 a:BroadcastAll"},
 		{"private takes precedence", []string{"a:public,long b:private"}, "private 10 b refused:a"},
 		{"broken private record blocks creation", []string{"a:public b:private,incomplete"}, "missing refused:a"},
 		{"later public is refused", []string{"b:private", "a:public b:"}, "private 10 refused:a"},
@@ -114,7 +126,11 @@ func TestPlan(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			m, got := fsm.New(stream.Kind), ""
 			for i, table := range test.tables {
-				got = converge(t, m, parseTable(table, uint64(i+1)))
+				kindVersion := stream.Kind.Version
+				if rest, hasOlderNode := strings.CutPrefix(table, "(older node)"); hasOlderNode {
+					table, kindVersion = rest, stream.Version5
+				}
+				got = converge(t, m, parseTable(table, uint64(i+1)), kindVersion)
 			}
 			if got != test.want {
 				t.Errorf("got %q, want %q", got, test.want)

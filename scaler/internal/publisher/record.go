@@ -21,6 +21,7 @@ func BuildRecord(
 		name, instance string,
 	) bool,
 ) *wire.FunctionRecord {
+	hasStreamList := len(f.ConfigErrors) == 0 && !f.Spec.StreamsUnknown
 	record := &wire.FunctionRecord{
 		// In the record, Wanted is the requested replica count, and Obstacles says why no replica accepts
 		// calls.
@@ -36,7 +37,8 @@ func BuildRecord(
 		NoScaleDown:           f.NoScaleDownReason,
 		Warnings:              f.Warnings,
 		Ports:                 BuildGrants(f.Ports),
-		ListsStreams:          len(f.ConfigErrors) == 0 && !f.Spec.StreamsUnknown,
+		ListsStreams:          hasStreamList && !f.Spec.HasBroadcasts(),
+		ListsBroadcasts:       hasStreamList && f.Spec.HasBroadcasts(),
 		Project:               f.Project,
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,

@@ -93,6 +93,8 @@ type Subscription struct {
 	Stream   string `json:"Stream"`
 	Function string `json:"Function"`
 	Active   bool   `json:"Active"`
+	// DeliveryMode is Single, BroadcastAny or BroadcastAll.
+	DeliveryMode string `json:"DeliveryMode"`
 	// Generation differs from that of the function's earlier subscriptions to the stream.
 	Generation string `json:"Generation"`
 	// StartSequence is the number of the last message before the subscription began.

@@ -24,7 +24,7 @@ func (o Routes) addStreamWarnings(ctx context.Context, f *replica.Function, e *s
 	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
 	defer cancel()
 	all, err := o.Queue.ListStreams(ctx)
-	if err == nil && f.Record().GetListsStreams() {
+	if err == nil && f.Record().HasStreamList() {
 		e.Warnings = append(e.Warnings, describeStreamConflicts(name, f.Spec().SubscribeStreams, all)...)
 	}
 	e.Warnings = append(e.Warnings, describeFullWindows(name, all, o.api.Projects.Suggester())...)

@@ -35,6 +35,16 @@ parameters:
     text: >-
       Makes retries safe. For 24h, the same request with the same key (up to 200 bytes) returns the first ID, if its
       publisher has the same namespace, API key and access.
+  producerKey:
+    name: SlimFaas-Idempotency-Key
+    in: header
+    text: >-
+      Like `Idempotency-Key`, over which it takes precedence, with up to 256 characters. With a producer token, the
+      key belongs to that token's attempt.
+  producerToken:
+    name: SlimFaas-Producer-Token
+    in: header
+    text: The token that the publishing function got with its async call. Subscribers learn which attempt it names.
   from:
     in: query
     required: true
@@ -55,7 +65,7 @@ sections:
     text: >-
       Stores the request as a message. Each subscriber receives a `POST` with this path, query, headers and body. A
       stream that does not exist is created with the visibility of `EDGE_DATA_VISIBILITY`.
-    parameters: [forwardCredentials, messageIdempotencyKey, orderingKey]
+    parameters: [forwardCredentials, messageIdempotencyKey, producerKey, producerToken, orderingKey]
     body: &message {text: "The message, up to 14 MiB.", media: ["*/*"], optional: true}
     responses: &published
       202:
@@ -71,7 +81,7 @@ sections:
     summary: Publish a message without a path
     text: Stores the request as a message, which subscribers receive as `POST /`.
     access: callers with a key, where keys are asked for
-    parameters: [forwardCredentials, messageIdempotencyKey, orderingKey]
+    parameters: [forwardCredentials, messageIdempotencyKey, producerKey, producerToken, orderingKey]
     body: *message
     responses: *published
     problems: *publishProblems
@@ -274,6 +284,7 @@ schemas:
       Stream: The stream's name.
       Function: The function's name.
       Active: Whether the subscription is in effect.
+      DeliveryMode: Which replicas get a message, as `Single`, `BroadcastAny` or `BroadcastAll`.
       Generation: Distinguishes this subscription from the function's earlier ones.
       StartSequence: The number of the last message before the subscription began.
       AcknowledgedThrough: The number up to which every message is done or has left the stream.

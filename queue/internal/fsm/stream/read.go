@@ -50,6 +50,8 @@ type Subscription struct {
 	Function   string // the stored name
 	Active     bool   // false while the function's annotation disagrees with the stream's visibility
 	Generation Generation
+	// DeliveryMode is a function.DeliveryMode.
+	DeliveryMode string
 	// StartSequence is the first message of the subscription. Every message up to AcknowledgedThrough is done or has
 	// left the stream. LastAcknowledged is the message that succeeded most recently, or 0.
 	StartSequence, AcknowledgedThrough, LastAcknowledged uint64
@@ -196,6 +198,14 @@ type Subscriber struct {
 	Suspended bool
 }
 
+// Settings returns the read-only settings with which a function has subscribed, or nil if it has not.
+func (s *Stream) Settings(function string) *wire.StreamSubscribe {
+	if sub, _ := s.findSubscription(function); sub != nil {
+		return sub.record.GetSettings()
+	}
+	return nil
+}
+
 // Subscribers returns the settings of the stream's subscriptions, sorted by function.
 func (s *Stream) Subscribers() []Subscriber {
 	all := make([]Subscriber, len(s.subscriptions))
@@ -216,6 +226,7 @@ func (s *Stream) describe(sub *subscription) Subscription {
 		Function:            r.GetFunction(),
 		Active:              !r.GetSuspended(),
 		Generation:          s.generation,
+		DeliveryMode:        r.GetSettings().GetDeliveryMode(),
 		StartSequence:       r.GetStart(),
 		AcknowledgedThrough: firstOpen - 1,
 		LastAcknowledged:    r.GetLastAcknowledged(),

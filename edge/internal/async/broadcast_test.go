@@ -1,0 +1,177 @@
+package async
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/api/callid"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/testkit"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
+
+// Values that stand for a replica in place of its status.
+const (
+	refusesConnections = -1
+	isDraining         = -2
+)
+
+// broadcastReplicas records what the replicas of "f" have received.
+type broadcastReplicas struct {
+	mu       sync.Mutex
+	received []http.Header
+}
+
+// startReplicas gives "f" one replica for each status, with which it responds. The first one is "r".
+func (e *testEdge) startReplicas(t *testing.T, statuses []int) *broadcastReplicas {
+	t.Helper()
+	replicas := &broadcastReplicas{}
+	record := &wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}}
+	for i, status := range statuses {
+		server := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if body, _ := io.ReadAll(r.Body); string(body) != "body" {
+				t.Errorf("body at replica %d = %q, want %q", i, body, "body")
+			}
+			replicas.mu.Lock()
+			defer replicas.mu.Unlock()
+			replicas.received = append(replicas.received, r.Header)
+			w.WriteHeader(status)
+		}))
+		address := netip.MustParseAddrPort(server.Listener.Addr().String())
+		r := &wire.Replica{
+			Name:  fmt.Sprint("r", i),
+			Host:  address.Addr().String(),
+			Ports: []uint32{uint32(address.Port())},
+			State: wire.ReplicaState_REPLICA_STATE_READY,
+		}
+		switch status {
+		case refusesConnections:
+			server.Close()
+		case isDraining:
+			r.State = wire.ReplicaState_REPLICA_STATE_DRAINING
+		}
+		record.Replicas = append(record.Replicas, r)
+	}
+	record.Replicas[0].Name = "r"
+	spec := function.Default()
+	e.replicas.Apply(record, &spec)
+	<-time.After(time.Minute) // a 404 is retried in any case while a replica is new
+	return replicas
+}
+
+// takeElementIDs returns the sorted IDs of the requests since the last call, which must have this delivery mode.
+func (b *broadcastReplicas) takeElementIDs(t *testing.T, mode function.DeliveryMode) (ids []string) {
+	t.Helper()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, header := range b.received {
+		if got := header.Get("SlimFaas-Stream-Delivery-Mode"); got != string(mode) {
+			t.Errorf("SlimFaas-Stream-Delivery-Mode = %q, want %q", got, mode)
+		}
+		if token := header.Get("SlimFaas-Producer-Token"); token != "" {
+			t.Errorf("SlimFaas-Producer-Token of a stream message = %q, want none", token)
+		}
+		ids = append(ids, header.Get("SlimFaas-Element-Id"))
+	}
+	b.received = nil
+	slices.Sort(ids)
+	return ids
+}
+
+func newMessageGrant(t *testing.T, mode function.DeliveryMode) *wire.Grant {
+	t.Helper()
+	request := postRequest("/")
+	request.Publisher = &wire.Publisher{DeliveryMode: string(mode)}
+	grant := newGrant(t, 1, request)
+	grant.Id[6] = 0x80 // the UUID version of a stream's deliveries
+	return grant
+}
+
+func TestBroadcastResult(t *testing.T) {
+	const all, anyOne = function.BroadcastAll, function.BroadcastAny
+	for _, c := range []struct {
+		mode         function.DeliveryMode
+		statuses     []int
+		wantRequests int
+		want         string
+	}{
+		{function.Single, []int{200, 500}, 1, "status 200"},
+		{all, []int{200, 204, 200}, 3, "status 200 without callback"},
+		{all, []int{202, 202}, 2, "status 202 without callback"},
+		{all, []int{200, isDraining}, 1, "status 200 without callback"},
+		{all, []int{200, 500}, 2, "status 500 without callback"},
+		{all, []int{200, 404}, 2, "status 404 without callback"},
+		{all, []int{400, 429, 200}, 3, "status 429 without callback"},
+		{all, []int{429, 500, 400}, 3, "status 500 without callback"},
+		{all, []int{refusesConnections, 200}, 1, "failed: one of 2 replicas failed: connection refused"},
+		{all, []int{refusesConnections, refusesConnections}, 0, "unsent: connection refused"},
+		{all, []int{isDraining, isDraining}, 0, "released"},
+		{anyOne, []int{404, 500, refusesConnections, 200}, 3, "status 200 without callback"},
+		{anyOne, []int{404, 404}, 2, "failed: every ready replica responded with 404"},
+		{anyOne, []int{404, 400}, 2, "status 400 without callback"},
+		{anyOne, []int{400, 500}, 2, "status 500 without callback"},
+		{anyOne, []int{isDraining}, 0, "released"},
+	} {
+		t.Run(fmt.Sprint(c.mode, c.statuses), func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				queue := newFakeQueue(t)
+				edge := startEdge(t, queue)
+				stream := queue.nextStream().sendWelcome(1)
+				replicas := edge.startReplicas(t, c.statuses)
+				stream.sendGrant(newMessageGrant(t, c.mode))
+				result := stream.awaitResult()
+				stream.sendAck(result, wire.Code_CODE_OK)
+				if got := describeResult(result); got != c.want {
+					t.Errorf("result = %q, want %q", got, c.want)
+				}
+				if got := len(replicas.takeElementIDs(t, c.mode)); got != c.wantRequests {
+					t.Errorf("the replicas got %d requests, want %d", got, c.wantRequests)
+				}
+			})
+		})
+	}
+}
+
+func describeResult(r *wire.TryResult) string {
+	switch {
+	case r.GetOutcome() == outcomeReleased:
+		return "released"
+	case r.GetUnsent():
+		return "unsent: " + r.GetError()
+	case r.GetOutcome() == outcomeNoResponse:
+		return "failed: " + r.GetError()
+	case r.GetNoCallback():
+		return fmt.Sprintf("status %d without callback", r.GetStatus())
+	}
+	return fmt.Sprint("status ", r.GetStatus())
+}
+
+func TestBroadcastGivesEachReplicaItsOwnStableID(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		queue := newFakeQueue(t)
+		edge := startEdge(t, queue)
+		stream := queue.nextStream().sendWelcome(1)
+		replicas := edge.startReplicas(t, []int{200, 500, 200})
+		grant := newMessageGrant(t, function.BroadcastAll)
+		runAttempt := func() []string {
+			grant.Fence++
+			stream.sendGrant(grant)
+			stream.sendAck(stream.awaitResult(), wire.Code_CODE_OK)
+			return replicas.takeElementIDs(t, function.BroadcastAll)
+		}
+		first, second := runAttempt(), runAttempt()
+		if !slices.Equal(first, second) {
+			t.Errorf("IDs of the retry = %q, want %q", second, first)
+		}
+		ownID := callid.ID(grant.GetId()).ElementID()
+		if len(slices.Compact(first)) != 3 || slices.Contains(first, ownID) {
+			t.Errorf("IDs = %q, want three that differ from each other and from the call's %s", second, ownID)
+		}
+	})
+}
