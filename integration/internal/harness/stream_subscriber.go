@@ -21,6 +21,7 @@ type Delivery struct {
 	Stream    string
 	Sequence  uint64
 	ElementID string
+	Replica   string // the index of a recorder's replica
 	Checksum  uint32 // CRC-32 of the body
 	Status    int    // of the subscriber's response
 	At        time.Time
@@ -72,6 +73,23 @@ func (d Deliveries) ExpectRangeOnce(t *testing.T, function string, first, last u
 	}
 }
 
+// ExpectOnReplicas checks that each message from first to last has reached exactly replicaCount replicas.
+func (d Deliveries) ExpectOnReplicas(t *testing.T, replicaCount int, first, last uint64) {
+	t.Helper()
+	replicasBySequence := map[uint64][]string{}
+	for _, delivery := range d {
+		if replicas := replicasBySequence[delivery.Sequence]; !slices.Contains(replicas, delivery.Replica) {
+			replicasBySequence[delivery.Sequence] = append(replicas, delivery.Replica)
+		}
+	}
+	for sequence := first; sequence <= last; sequence++ {
+		if got := replicasBySequence[sequence]; len(got) != replicaCount {
+			t.Errorf("message %d has reached the replicas %q, want %d replicas", sequence, got, replicaCount)
+			return
+		}
+	}
+}
+
 // newDelivery describes a request with the given header that has just arrived.
 func newDelivery(header http.Header, checksum uint32) Delivery {
 	return Delivery{
@@ -90,6 +108,7 @@ func (r Records) Deliveries(t testing.TB, function string) (deliveries Deliverie
 	for _, request := range r.Requests(t, function) {
 		delivery := newDelivery(request.Header, crc32.ChecksumIEEE([]byte(request.Body)))
 		delivery.At = time.UnixMilli(request.AtMs)
+		delivery.Replica = request.Replica
 		deliveries = append(deliveries, delivery)
 	}
 	return deliveries
