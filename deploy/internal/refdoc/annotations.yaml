@@ -445,6 +445,9 @@ sections:
           one replica as an async call. A name has 1 to 256 letters, digits, `-`, `_` and `.`. The prefix `Public:` or `Private:`
           determines whether external callers may publish to the stream, and all subscribers must agree on it. Without a prefix,
           `DefaultVisibility` applies, but the function also joins a private stream of its namespace that exists already.
+          After a prefix and a name, `:BroadcastAll` or `:BroadcastAny` delivers each message to
+          [every ready replica](../guides/streams.md#broadcast-to-every-replica), as in `Public:news:BroadcastAll`. The default is
+          `:Single`.
       - name: SlimFaas/StreamMaxAge
         type: duration
         default: 7d
