@@ -39,7 +39,7 @@ class LogBox extends Component {
     const isEmpty = !lines?.length;
     return html`
       <pre class=${isEmpty ? "log quiet" : "log"} tabindex="0" role="log" aria-live="off"
-        aria-label=${`Logs of ${name}`} onScroll=${() => (this.isAtEnd = isScrolledToEnd(this.base))}>
+        aria-label=${`Logs of ${name}`} onScroll=${({ target }) => (this.isAtEnd = isScrolledToEnd(target))}>
         ${isEmpty ? placeholder : lines}
       </pre>
     `;
