@@ -3,10 +3,14 @@ package httpserver
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"os"
+	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -113,6 +117,76 @@ func TestBatchSurvivesEndOfConnection(t *testing.T) {
 		}
 		if want := "response"; string(got) != want {
 			t.Errorf("%s: the peer read %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestHTTP1OutputIsHeldBackOnlyWhileMoreIsExpected(t *testing.T) {
+	t.Parallel()
+	b, peer := newBatchingPair(t)
+	b.isHTTP2.Store(false)
+	b.expect(len("onetwo"))
+	for _, c := range []struct{ record, wantHeld string }{{"one", "one"}, {"two", ""}, {"three", ""}} {
+		if _, err := io.WriteString(b, c.record); err != nil {
+			t.Fatal(err)
+		}
+		if string(b.batch) != c.wantHeld || c.wantHeld == "" && b.batch != nil {
+			t.Errorf("after %q, the batch is %q with room for %d bytes, want %q", c.record, b.batch, cap(b.batch), c.wantHeld)
+		}
+	}
+	const want = "onetwothree"
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(peer, got); err != nil || string(got) != want {
+		t.Errorf("the peer read %q, %v; want %q", got, err, want)
+	}
+}
+
+// writeCounter counts the writes that carry a single record. A batch with its last record does not pass through it.
+type writeCounter struct {
+	net.Conn
+	writes *atomic.Int32
+}
+
+func (c writeCounter) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+// A new connection has small records, so each of these responses has several.
+func TestFlushedRecordsArriveTogetherAndAtOnce(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{3000, 16<<10 - 200, 16 << 10, 16<<10 + 1, 32 << 10, maxBatchBytes, 1 << 20} {
+		for _, isChunked := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d bytes, chunked %t", size, isChunked), func(t *testing.T) {
+				want := make([]byte, size)
+				_, _ = rand.NewChaCha8([32]byte{1}).Read(want)
+				var writes atomic.Int32
+				received := make(chan struct{})
+				defer close(received)
+				s := startTLSServer(t, Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					c := requestConn(r)
+					c.rawSocket = writeCounter{c.rawSocket, &writes}
+					if !isChunked {
+						w.Header().Set("Content-Length", strconv.Itoa(size))
+					}
+					_, _ = w.Write(want)
+					_ = http.NewResponseController(w).Flush()
+					<-received
+				})})
+				client := s.dial(t)
+				client.sendGet("/")
+				resp, err := http.ReadResponse(client.in, nil) //nolint:bodyclose // Close would wait for the handler
+				if err != nil {
+					t.Fatal(err)
+				}
+				got := make([]byte, size)
+				if _, err := io.ReadFull(resp.Body, got); err != nil || !bytes.Equal(got, want) {
+					t.Errorf("the body differs from what was flushed; error: %v", err)
+				}
+				if n := writes.Load(); n > 1 {
+					t.Errorf("%d records were sent alone, want at most 1", n)
+				}
+			})
 		}
 	}
 }

@@ -24,9 +24,8 @@
 //
 // With TLS, the fast path runs on top of crypto/tls, and its connections never move to the event loop. After a call
 // that the loop could have served, the connection reuses the memory of the request and of the response header, as the
-// loop does. The fast path performs the handshake, and passes HTTP/2 connections to net/http. That server writes the
-// header and the body of each response separately, so batchingConn combines the small writes that are ready at the same
-// time.
+// loop does. The fast path performs the handshake, and passes HTTP/2 connections to net/http. Below TLS, batchingConn
+// combines the records of one write, and over HTTP/2 those of the writes that are ready at the same time.
 //
 // The price is a second server to maintain. It can go when Go's is as fast, and must go if fuzzing finds a difference
 // that cannot be fixed. These alternatives were rejected:

@@ -3,6 +3,7 @@ package httpserver
 import (
 	"context"
 	"crypto/tls"
+	"math"
 	"net"
 	"slices"
 	"time"
@@ -102,6 +103,29 @@ func (s *tlsStream) Read(p []byte) (int, error) {
 		return s.Conn.Read(p)
 	}
 	return s.socket.takeReadAhead(&s.readAhead, p), nil
+}
+
+// Write implements net.Conn. It sends the records of p together.
+func (s *tlsStream) Write(p []byte) (int, error) { return s.writeExpecting(p, len(p)) }
+
+// WriteBuffers sends the records of all pieces together. The last piece must not be empty.
+func (s *tlsStream) WriteBuffers(pieces net.Buffers) error {
+	last := len(pieces) - 1
+	for _, piece := range pieces[:last] {
+		if _, err := s.writeExpecting(piece, math.MaxInt); err != nil {
+			return err
+		}
+	}
+	_, err := s.Write(pieces[last])
+	return err
+}
+
+// writeExpecting writes p, whose records may be held back until expectedBytes have been written.
+func (s *tlsStream) writeExpecting(p []byte, expectedBytes int) (int, error) {
+	if batching := s.socket.batching; batching != nil {
+		batching.expect(expectedBytes)
+	}
+	return s.Conn.Write(p)
 }
 
 // awaitInput blocks until the client sends data, which the next Read returns, or until reading fails. Peeking at

@@ -53,7 +53,7 @@ func isChunkedField(line []byte) bool {
 // chunkedBody is the body of a chunked response. It replaces that of net/http, so that goroutines accept the same
 // bodies as the event loop.
 type chunkedBody struct {
-	reader   *bufio.Reader
+	reader   io.Reader
 	response *http.Response
 	decoder  ChunkDecoder
 	err      error // io.EOF after the last chunk

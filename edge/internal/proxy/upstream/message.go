@@ -287,14 +287,22 @@ func (c *Conn) readWithNetHTTP(request *http.Request) (*http.Response, error) {
 		return nil, errLateSurplus
 	}
 	details := ScanHeader(buffered)
+	mayHaveMore := len(buffered) == c.reader.Size()
 	resp, err := http.ReadResponse(c.reader, request)
 	if err != nil {
 		return nil, err
 	}
 	details.Restore(resp.Header)
-	if len(resp.TransferEncoding) > 0 && resp.Body != http.NoBody {
+	switch {
+	case resp.Body == http.NoBody:
+	case len(resp.TransferEncoding) > 0:
 		c.chunkedBody = chunkedBody{reader: c.reader, response: resp}
+		if mayHaveMore {
+			c.chunkedBody.reader = c.gather(c.reader)
+		}
 		resp.Body = &c.chunkedBody
+	case mayHaveMore:
+		resp.Body = c.gather(resp.Body)
 	}
 	return resp, nil
 }
