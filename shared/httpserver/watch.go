@@ -122,7 +122,8 @@ func (c *conn) onReadError(err error) {
 }
 
 // IgnoreDisconnect saves the cost of watching the connection during r. The request's context is then not
-// canceled if the client disconnects. Use it only in handlers that block for a few seconds at most.
+// canceled if the client disconnects. Use it only in handlers that block for a few seconds at most, or that would go
+// on anyway.
 func IgnoreDisconnect(r *http.Request) {
 	if c := requestConn(r); c != nil && r.ProtoMajor == 1 && (r.TLS == nil || c.onFastPath.Load()) {
 		c.ignoreDisconnect.Store(true)

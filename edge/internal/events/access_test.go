@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// withPrivatePath returns a copy of spec in which the path of mustPublish is private.
+// withPrivatePath returns a copy of spec in which the path of fixture.publish is private.
 func withPrivatePath(spec function.Specification) function.Specification {
 	spec.PathsStartWithVisibility = []function.PathRule{{Path: "/hello", Visibility: function.Private}}
 	return spec
@@ -39,11 +39,11 @@ func TestExternalEventSkipsSubscribersWhosePathIsPrivate(t *testing.T) {
 			wakes.Add(1)
 			return nil
 		})
-		report, _ := fx.mustPublish("e", false)
+		report := fx.startPublishing("e", false)
 		if results := <-report; len(results) != 1 || results[0].GetFunction() != "by-default" || wakes.Load() != 0 {
 			t.Errorf("an external publisher reached %v, and woke %d functions", results, wakes.Load())
 		}
-		report, _ = fx.mustPublish("e", true)
+		report = fx.startPublishing("e", true)
 		if results := <-report; len(results) != 2 || wakes.Load() != 1 {
 			t.Errorf("an internal publisher reached %v, and woke %d functions", results, wakes.Load())
 		}
@@ -68,7 +68,7 @@ func TestSkipForNamespaceIsRecordedButNotCounted(t *testing.T) {
 			},
 		}, &function.Specification{})
 		caller := &access.Principal{Caller: access.Caller{Addr: netip.MustParseAddr("10.0.0.1")}}
-		_, permitted, err := fx.publisher.Publish(t.Context(), "e", caller, false, &wire.StoredRequest{Path: "/"}, func() {})
+		_, permitted, err := fx.publisher.Publish(t.Context(), "e", caller, false, &wire.StoredRequest{Path: "/"})
 		if permitted || err != nil || fx.publisher.SkippedCount() != 0 {
 			t.Errorf("permitted %t, error %v, %d counted as skipped", permitted, err, fx.publisher.SkippedCount())
 		}
@@ -91,7 +91,7 @@ func TestRuleThatArrivesDuringAWakeApplies(t *testing.T) {
 			})
 			return nil
 		})
-		report, _ := fx.mustPublish("e", false)
+		report := fx.startPublishing("e", false)
 		if results := <-report; len(results) != 1 || results[0].GetError() != function.ReasonPrivatePath {
 			t.Errorf("results of the event = %v, want one with the error %q", results, function.ReasonPrivatePath)
 		}
@@ -107,7 +107,7 @@ func TestHelperAppliesItsOwnRules(t *testing.T) {
 			record := proto.CloneOf(f.Record())
 			record.Version.Seq++
 			helper.functions.Apply(record, new(withPrivatePath(*f.Spec())))
-			report, _ := c.edges[0].mustPublish("e", isInternal)
+			report := c.edges[0].startPublishing("e", isInternal)
 			<-report
 			if calls, _ := f.Calls.Totals(); (calls > 0) != isInternal {
 				t.Errorf("internal publisher %t: the helper made %d calls", isInternal, calls)

@@ -24,14 +24,13 @@ func newPublishFunc(tb testing.TB, otherFunctions int) func() {
 	tb.Cleanup(p.Close)
 	request := &wire.StoredRequest{Method: http.MethodPost}
 	return func() {
-		report, permitted, err := p.Publish(tb.Context(), "event-0", &access.Principal{}, false, request, func() {})
+		_, permitted, err := p.Publish(tb.Context(), "event-0", &access.Principal{}, false, request)
 		if err != nil {
 			tb.Fatalf("Publish(): %v", err)
 		}
 		if !permitted {
 			tb.Fatal("Publish() of a public event was not permitted")
 		}
-		<-report
 	}
 }
 

@@ -51,14 +51,13 @@ func TestCredentialsStayInTheNamespace(t *testing.T) {
 				Headers: []*wire.Header{{Name: "Authorization", Values: []string{"secret"}}},
 			}
 			caller := &access.Principal{Caller: access.Caller{Addr: netip.MustParseAddr("203.0.113.9")}}
-			report, permitted, err := fx.publisher.Publish(t.Context(), "e", caller, c.forwardCredentials, request, func() {})
+			_, permitted, err := fx.publisher.Publish(t.Context(), "e", caller, c.forwardCredentials, request)
 			if err != nil {
 				t.Fatalf("%s: Publish(): %v", c.name, err)
 			}
 			if !permitted {
 				t.Fatalf("%s: Publish() of a public event was not permitted", c.name)
 			}
-			<-report
 			for range c.wantReceived {
 				if received := <-got; !c.wantReceived[received] {
 					t.Errorf("%s: a subscriber got %q", c.name, received)

@@ -2,6 +2,7 @@ package events
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -12,7 +13,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
@@ -31,8 +31,6 @@ type fixture struct {
 	functions         *replica.Set
 	publisher         *Publisher
 	lastRecordVersion uint64
-	// onDoneCount counts the calls of the onDone callback that mustPublish passes to Publish.
-	onDoneCount atomic.Int32
 }
 
 func newPool(t *testing.T) *upstream.Pool {
@@ -87,22 +85,29 @@ func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Re
 	return &wire.Replica{Name: name, Host: host, Ports: []uint32{uint32(portNumber)}, State: state, Instance: "1"}
 }
 
-// mustPublish publishes an event. It returns the channel for the report, and whether the event has a
-// subscriber that the caller may reach.
-func (f *fixture) mustPublish(event string, callerIsInternal bool) (<-chan []*wire.EventResult, bool) {
-	f.t.Helper()
+// publish publishes an event, and returns its results, and whether it has a subscriber that the caller may reach.
+func (f *fixture) publish(ctx context.Context, event string, callerIsInternal bool) ([]*wire.EventResult, bool) {
 	caller := access.NewPrincipal(access.Caller{}, access.Keys{IsOperator: callerIsInternal}, access.Settings{}, nil)
-	report, permitted, err := f.publisher.Publish(f.t.Context(), event, &caller, false,
-		&wire.StoredRequest{
-			Method: "POST",
-			Path:   "/hello",
-			Query:  "x=1",
-			Body:   []byte("body"),
-		}, func() { f.onDoneCount.Add(1) })
+	results, permitted, err := f.publisher.Publish(ctx, event, &caller, false, &wire.StoredRequest{
+		Method: "POST",
+		Path:   "/hello",
+		Query:  "x=1",
+		Body:   []byte("body"),
+	})
 	if err != nil {
-		f.t.Fatal(err)
+		f.t.Errorf("Publish(%s): %v", event, err)
 	}
-	return report, permitted
+	return results, permitted
+}
+
+// startPublishing publishes an event in the background, and returns the channel for its results.
+func (f *fixture) startPublishing(event string, callerIsInternal bool) <-chan []*wire.EventResult {
+	report := make(chan []*wire.EventResult, 1)
+	go func() {
+		results, _ := f.publish(f.t.Context(), event, callerIsInternal)
+		report <- results
+	}()
+	return report
 }
 
 func subscriberSpec(retry function.RetryConfiguration, subscriptions ...function.Subscription) function.Specification {
@@ -140,11 +145,10 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 		fx.addFunction("two", subscriberSpec(noRetries, publicEvent("other"), publicEvent("reload")), countingHandler("two-0"))
 		fx.addFunction("other-case", subscriberSpec(noRetries, publicEvent("Reload")), countingHandler("other-case-0"))
 		fx.addFunction("asleep", subscriberSpec(noRetries, publicEvent("reload")))
-		report, permitted := fx.mustPublish("reload", false)
+		results, permitted := fx.publish(t.Context(), "reload", false)
 		if !permitted {
 			t.Fatal("no subscriber")
 		}
-		results := <-report
 		if len(results) != 3 || results[0].Function != "one" || results[0].Replica != "fn-one-0" ||
 			results[2].Function != "two" {
 			t.Errorf("results of the event = %v, want 3, the first from fn-one-0 and the last from function two", results)
@@ -159,9 +163,8 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 				t.Errorf("%s was not called once: %v", name, calls)
 			}
 		}
-		synctest.Wait() // onDone follows the report
-		if len(calls) != 3 || fx.onDoneCount.Load() != 1 {
-			t.Errorf("calls %v, onDone called %d times", calls, fx.onDoneCount.Load())
+		if len(calls) != 3 {
+			t.Errorf("calls = %v, want 3", calls)
 		}
 	})
 }
@@ -186,19 +189,13 @@ func TestFirstSubscriptionDeterminesVisibility(t *testing.T) {
 			{"a", false, false}, {"a", true, true}, {"b", false, false}, {"b", true, true}, {"c", false, true},
 			{"c", true, true}, {"d", true, false},
 		} {
-			report, permitted := fx.mustPublish(c.event, c.isInternalCaller)
+			results, permitted := fx.publish(t.Context(), c.event, c.isInternalCaller)
 			if permitted != c.wantPermitted {
 				t.Errorf("event %s, internal %v: permitted %v", c.event, c.isInternalCaller, permitted)
 			}
-			if permitted {
-				if got := len(<-report); got != 1 {
-					t.Errorf("event %s: %d results", c.event, got)
-				}
+			if permitted && len(results) != 1 {
+				t.Errorf("event %s: %d results, want 1", c.event, len(results))
 			}
-		}
-		synctest.Wait() // onDone follows the report
-		if fx.onDoneCount.Load() != 7 {
-			t.Errorf("onDone called %d times", fx.onDoneCount.Load())
 		}
 	})
 }
@@ -227,7 +224,7 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 			respondWith(404), abort, hang, respondWith(200),
 			respondWith(302), respondWith(303), respondWith(409))
 		start := time.Now()
-		report, _ := fx.mustPublish("e", false)
+		report := fx.startPublishing("e", false)
 		got := <-report
 		if elapsed := time.Since(start); elapsed != time.Second {
 			t.Errorf("the report came after %v, want the HttpTimeout", elapsed)
@@ -258,7 +255,7 @@ func TestHangingReplicaDoesNotDelayOtherReplicas(t *testing.T) {
 		}
 		fx.addFunction("f", subscriberSpec(function.RetryConfiguration{HttpTimeout: 30}, publicEvent("e")),
 			func(http.ResponseWriter, *http.Request) { <-release }, fastHandler("1"), fastHandler("2"), fastHandler("3"))
-		report, _ := fx.mustPublish("e", false)
+		report := fx.startPublishing("e", false)
 		for range 3 {
 			<-served // while the first still hangs
 		}
@@ -297,7 +294,7 @@ func TestDrainingReplicaIsNotRetried(t *testing.T) {
 			}, &spec)
 			w.WriteHeader(http.StatusServiceUnavailable)
 		})
-		report, _ := fx.mustPublish("e", false)
+		report := fx.startPublishing("e", false)
 		got := (<-report)[0]
 		if n := calls.Load(); n != 1 {
 			t.Errorf("the replica got %d calls, want 1", n)
@@ -318,15 +315,32 @@ func TestDrainingReplicaIsNotRetried(t *testing.T) {
 	})
 }
 
+func TestRetriesContinueAfterThePublisherHasLeft(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		fx := newFixture(t, 1)
+		ctx, leave := context.WithCancel(t.Context())
+		retry := function.RetryConfiguration{HttpTimeout: 5, TimeoutRetries: []int{2}, HttpStatusRetries: []int{503}}
+		fx.addFunction("f", subscriberSpec(retry, publicEvent("e")), func(w http.ResponseWriter, _ *http.Request) {
+			if ctx.Err() == nil {
+				leave()
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+		})
+		results, _ := fx.publish(ctx, "e", false)
+		if len(results) != 1 || results[0].GetStatus() != http.StatusOK || results[0].GetTries() != 2 {
+			t.Errorf("results = %v, want one with status 200 after 2 attempts", results)
+		}
+	})
+}
+
 func TestClosedPublisherRejectsEvents(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		fx := newFixture(t, 1)
 		fx.addFunction("f", subscriberSpec(noRetries, publicEvent("e")), func(http.ResponseWriter, *http.Request) {})
 		fx.publisher.Close()
-		_, permitted, err := fx.publisher.Publish(t.Context(), "e", &access.Principal{}, false,
-			&wire.StoredRequest{Method: "GET"}, func() { fx.onDoneCount.Add(1) })
-		if err == nil || !permitted || fx.onDoneCount.Load() != 1 {
-			t.Errorf("err %v, permitted %v, onDone called %d times", err, permitted, fx.onDoneCount.Load())
+		_, permitted, err := fx.publisher.Publish(t.Context(), "e", &access.Principal{}, false, &wire.StoredRequest{})
+		if !errors.Is(err, errClosed) || !permitted {
+			t.Errorf("Publish() = permitted %t, error %v; want true, %v", permitted, err, errClosed)
 		}
 	})
 }
@@ -357,11 +371,10 @@ func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 			}, &wakeOnEventSpec)
 			return nil
 		})
-		report, permitted := fx.mustPublish("e", false)
+		results, permitted := fx.publish(t.Context(), "e", false)
 		if !permitted {
 			t.Fatal("not permitted")
 		}
-		results := <-report
 		if len(results) != 2 || results[0].Function != "broken" || results[0].Error != replica.ErrInvalidConfig.Error() ||
 			results[1].Replica != "fn-wakes-0" || results[1].Status != 200 || called.Load() != 1 {
 			t.Errorf("%v, called %d times", results, called.Load())

@@ -43,7 +43,7 @@ func TestEventsWakeDeliversOnceWhileTheOnlyReplicaDrains(t *testing.T) {
 					apply(2, newReplica("woken", address, wire.ReplicaState_REPLICA_STATE_READY))
 					return nil
 				})
-				report, _ := fx.mustPublish("e", false)
+				report := fx.startPublishing("e", false)
 				got := <-report
 				if len(got) != 1 || got[0].GetReplica() != c.wantReplica || got[0].GetStatus() != http.StatusOK {
 					t.Errorf("Publish() reported %v, want only the replica %q, with the status 200", got, c.wantReplica)

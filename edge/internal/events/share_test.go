@@ -173,7 +173,7 @@ func (c *testCluster) checkDeliveredOnce(t *testing.T, results []*wire.EventResu
 func publishShared(t *testing.T, edges, replicas int, beforeReply func(int)) (*testCluster, []*wire.EventResult) {
 	c := newTestCluster(t, edges, replicas)
 	c.beforeReply = beforeReply
-	report, _ := c.edges[0].mustPublish("e", false)
+	report := c.edges[0].startPublishing("e", false)
 	return c, <-report
 }
 
@@ -211,7 +211,7 @@ func TestSharesGoToEdgesWithFewerEvents(t *testing.T) {
 				origin := cluster.edges[0].publisher
 				for i, events := range c.eventsByEdge {
 					for range events {
-						report, _ := cluster.edges[i].mustPublish("e", false)
+						report := cluster.edges[i].startPublishing("e", false)
 						<-report
 					}
 				}
@@ -222,7 +222,7 @@ func TestSharesGoToEdgesWithFewerEvents(t *testing.T) {
 					cluster.callsPerReplica[i].Store(0)
 				}
 				completedBefore, _, _ := origin.DelegationCounts()
-				report, _ := cluster.edges[0].mustPublish("e", false)
+				report := cluster.edges[0].startPublishing("e", false)
 				cluster.checkDeliveredOnce(t, <-report)
 				if completed, _, _ := origin.DelegationCounts(); completed-completedBefore != c.wantCompleted {
 					t.Errorf("%d shares went to helpers, want %d", completed-completedBefore, c.wantCompleted)
@@ -240,7 +240,7 @@ func TestBusyHelpersDoNotSlowDownSlowSubscribers(t *testing.T) {
 			c.edges[0].publisher.opts.Roster.HandleHello(&wire.EdgeHello{Incarnation: incarnation, EventCalls: 1000})
 		}
 		start := time.Now()
-		report, _ := c.edges[0].mustPublish("e", false)
+		report := c.edges[0].startPublishing("e", false)
 		c.checkDeliveredOnce(t, <-report)
 		if elapsed := time.Since(start); elapsed >= 2*c.responseDelay || c.sentCount.Load() != 0 {
 			t.Errorf("the event took %v and %d messages", elapsed, c.sentCount.Load())
@@ -271,7 +271,7 @@ func TestHelperReportsResultsTogether(t *testing.T) {
 func TestSmallEventIsNotShared(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 31)
-		report, _ := c.edges[0].mustPublish("e", false)
+		report := c.edges[0].startPublishing("e", false)
 		c.checkDeliveredOnce(t, <-report)
 		if n := c.sentCount.Load(); n != 0 {
 			t.Errorf("messages between the edges = %d, want 0", n)
@@ -298,7 +298,7 @@ func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 			testkit.Simulate(t, func(t *testing.T) {
 				c := newTestCluster(t, 2, 40)
 				breakHelper(c)
-				report, _ := c.edges[0].mustPublish("e", false)
+				report := c.edges[0].startPublishing("e", false)
 				c.checkDeliveredOnce(t, <-report)
 			})
 		})

@@ -40,7 +40,7 @@ func (c *testCluster) totalCalls() (total int32) {
 func TestOriginRetriesTheCallsOfItsHelpers(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newRetryingCluster(t)
-		report, _ := c.edges[0].mustPublish("e", false)
+		report := c.edges[0].startPublishing("e", false)
 		time.Sleep(time.Second)
 		c.edges[1].publisher.CloseWithin(0) // it has nothing left to do
 		for i, r := range <-report {
@@ -70,7 +70,7 @@ func TestAbandonedHelperDoesNotRepeatTheEventLater(t *testing.T) {
 				<-testDone
 			}
 		}
-		report, _ := c.edges[0].mustPublish("e", false)
+		report := c.edges[0].startPublishing("e", false)
 		<-report
 		want := c.totalCalls()
 		time.Sleep(time.Minute)

@@ -49,19 +49,6 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 	return true
 }
 
-// ReadBody reads the request body up to limit, and charges its size to reservation, the request's part of the
-// edge's memory budget. On failure it writes the error response and returns false.
-func ReadBody(
-	w http.ResponseWriter, r *http.Request, limit storedrequest.Limit, reservation *storedrequest.Reservation,
-) ([]byte, bool) {
-	body, err := storedrequest.ReadBody(w, r, limit.Bytes, reservation)
-	if err != nil {
-		RefuseBody(w, r, err, limit)
-		return nil, false
-	}
-	return body, true
-}
-
 // RefuseBody writes the response for an error from reading a request body, or from reserving memory for it.
 func RefuseBody(w http.ResponseWriter, r *http.Request, err error, limit storedrequest.Limit) {
 	switch {

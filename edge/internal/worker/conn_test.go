@@ -11,6 +11,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"github.com/slimfaas/slimfaas/edge/internal/proxy/upstream"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
@@ -197,6 +198,30 @@ func TestDisconnectFailsOpenCallsAndRejectsWaitingOnes(t *testing.T) {
 	}
 	worker.awaitCallCounts(t, 0, 0)
 	edge.awaitNoLeaks()
+}
+
+// An event may wait in the backlog long after its publisher's buffer has gone to another request.
+func TestEventDoesNotKeepTheBufferOfItsBody(t *testing.T) {
+	t.Parallel()
+	_, worker := startEdgeWithWorker(t, 1)
+	for i := range 20 {
+		want := "event " + strconv.Itoa(i)
+		buffer, ca := []byte(want), worker.conn.newCall()
+		_, err := ca.Send(upstream.RequestHeader{
+			Method:        http.MethodPost,
+			YieldFields:   headerFieldsForKind(kindEvent),
+			ContentLength: int64(len(buffer)),
+			Body:          buffer,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		clear(buffer)
+		if got := mustReceive(t, "the event", worker.requests).body; got != want {
+			t.Errorf("the worker got the body %q, want %q", got, want)
+		}
+		_ = ca.Close()
+	}
 }
 
 func TestUnresponsiveWorkerGetsOnlyEventsUntilItRecovers(t *testing.T) {

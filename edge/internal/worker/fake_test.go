@@ -160,6 +160,7 @@ type fakeWorker struct {
 type workerRequest struct {
 	kind     callKind
 	id, path string
+	body     string // empty for a sync call
 }
 
 // dialWorker connects a worker that handles up to slots calls at a time, and sends its registration.
@@ -218,7 +219,7 @@ func (w *fakeWorker) readLoop() {
 			frame := protocol.ParseFrame((*[protocol.FrameHeaderSize]byte)(data))
 			if frame.Type == protocol.RequestStart {
 				_ = json.Unmarshal(data[protocol.FrameHeaderSize:], &request)
-				w.requests <- workerRequest{kindSync, frame.ID, request.Path}
+				w.requests <- workerRequest{kind: kindSync, id: frame.ID, path: request.Path}
 			}
 			if frame.Type == protocol.RequestEnd || frame.Type == protocol.Cancel {
 				select {
@@ -230,11 +231,13 @@ func (w *fakeWorker) readLoop() {
 		}
 		m, _ := protocol.ParseMessage(data)
 		_ = json.Unmarshal(m.Payload, &request)
+		var content struct{ Body []byte }
+		_ = json.Unmarshal(m.Payload, &content)
 		kind := kindEvent
 		if m.Type == protocol.AsyncCall {
 			kind = kindAsync
 		}
-		w.requests <- workerRequest{kind, m.CorrelationID, request.Path}
+		w.requests <- workerRequest{kind, m.CorrelationID, request.Path, string(content.Body)}
 	}
 }
 

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
+	"testing/synctest"
 
 	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
@@ -23,35 +27,38 @@ type eventsFixture struct {
 	published    []*wire.StoredRequest
 	publishCalls int
 	publishErr   error
+	onPublish    func() // may be nil
+	budget       *storedrequest.Budget
 }
 
 func newEventsFixture(t *testing.T) *eventsFixture {
 	t.Helper()
 	fx := &eventsFixture{Fixture: apitest.NewFixture(t)}
 	fx.API.MaxBodyBytes = 1 << 20
+	fx.budget = storedrequest.NewBudget(1, 1<<20, quota.Rule{Percent: 100})
 	eventapi.Register(fx.API, eventapi.Routes{
 		Publisher:    fx,
-		Budget:       storedrequest.NewBudget(1, 1<<20, quota.Rule{Percent: 100}),
+		Budget:       fx.budget,
 		MaxBodyBytes: 1000,
 	})
 	return fx
 }
 
 func (f *eventsFixture) Publish(
-	_ context.Context, event string, publisher *access.Principal, _ bool, request *wire.StoredRequest, release func(),
-) (<-chan []*wire.EventResult, bool, error) {
-	defer release()
+	_ context.Context, event string, publisher *access.Principal, _ bool, request *wire.StoredRequest,
+) ([]*wire.EventResult, bool, error) {
 	f.publishCalls++
+	if f.onPublish != nil {
+		f.onPublish()
+	}
 	if event != "reload" && (event != "inside" || publisher.Kind() != wire.CallerKind_CALLER_KIND_INTERNAL) {
 		return nil, false, nil
 	}
 	f.published = append(f.published, request)
-	report := make(chan []*wire.EventResult, 1)
-	report <- []*wire.EventResult{
+	return []*wire.EventResult{
 		{Function: "f", Replica: "fn-f-0", Status: 200, Tries: 2, DurationMs: 12},
 		{Function: "f", Replica: "fn-f-1", Tries: 1, Error: "connection refused"},
-	}
-	return report, true, f.publishErr
+	}, true, f.publishErr
 }
 
 func (f *eventsFixture) MaxWorkerMessageBytes(string, string, *access.Principal) int64 { return 0 }
@@ -112,4 +119,50 @@ func TestPublishResponses(t *testing.T) {
 	fx.FunctionTable.NotSynced = true
 	apitest.WantProblem(t, "function table not synced",
 		apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "POST", "/publish-event/reload"), 503)
+}
+
+// publishAndLeave sends an event whose publisher has already disconnected, and reports whether the handler aborted.
+func (f *eventsFixture) publishAndLeave(t *testing.T, protoMajor int, body io.Reader) (hasAborted bool) {
+	ctx, leave := context.WithCancel(t.Context())
+	leave()
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/publish-event/reload", body)
+	r.RemoteAddr = apitest.ExternalPeer
+	r.ProtoMajor = protoMajor
+	defer func() { hasAborted = recover() != nil }()
+	f.API.PublicHandler().ServeHTTP(httptest.NewRecorder(), r)
+	return false
+}
+
+func TestHTTP2PublisherThatLeavesFreesItsStreamButNotItsBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fx := newEventsFixture(t)
+		delivered := make(chan struct{})
+		fx.onPublish = func() { <-delivered }
+		if !fx.publishAndLeave(t, 2, strings.NewReader("body")) {
+			t.Error("the handler has returned normally, want it to abort")
+		}
+		synctest.Wait()
+		if got := fx.budget.InFlight(); got != 1 {
+			t.Errorf("%d reservations during the delivery, want 1", got)
+		}
+		close(delivered)
+		synctest.Wait()
+		if got := fx.budget.InFlight(); got != 0 {
+			t.Errorf("%d reservations after the delivery, want 0", got)
+		}
+		if len(fx.published) != 1 {
+			t.Errorf("%d events were delivered, want 1", len(fx.published))
+		}
+	})
+}
+
+func TestPublisherThatLeavesDuringItsBodyReturnsItsReservation(t *testing.T) {
+	t.Parallel()
+	fx := newEventsFixture(t)
+	if !fx.publishAndLeave(t, 1, iotest.ErrReader(io.ErrUnexpectedEOF)) {
+		t.Error("the handler has returned normally, want it to abort")
+	}
+	if got := fx.budget.InFlight(); got != 0 || fx.publishCalls != 0 {
+		t.Errorf("%d reservations and %d deliveries, want none", got, fx.publishCalls)
+	}
 }
