@@ -25,7 +25,7 @@ func measureSyncCalls(t *testing.T, table *featureTable) {
 				}
 				load := func(target *proxyTarget, duration time.Duration) sample {
 					if row.useTLS {
-						duration = max(duration, 500*time.Millisecond) // each measurement begins with handshakes
+						duration = max(duration, time.Second) // each measurement begins with handshakes
 					}
 					return measureWithCPU(target.pids, 1, func() sample { return row.run(t, target, row, duration) })
 				}
