@@ -1,26 +1,10 @@
 package http1
 
 import (
-	"bufio"
 	"net/http"
 	"slices"
 	"strings"
 )
-
-// ReadResponse parses a simple response that is entirely in r's buffer, exactly as http.ReadResponse would.
-// If the response is incomplete or not simple, it consumes nothing and returns nil, and http.ReadResponse
-// must parse it.
-//
-// A simple response has a final status that allows a body, has one Content-Length, and keeps its connection
-// open. Its body points into r's buffer, and is valid only until the next read from r.
-func ReadResponse(r *bufio.Reader) *http.Response {
-	buffered, _ := r.Peek(r.Buffered()) // cannot fail for buffered bytes
-	resp, size := new(ResponseParser).Read(buffered)
-	if resp != nil {
-		_, _ = r.Discard(size) // cannot fail either
-	}
-	return resp
-}
 
 // ResponseParser parses successive responses, reusing its memory. The zero value is ready for use.
 type ResponseParser struct {
@@ -29,22 +13,18 @@ type ResponseParser struct {
 	parser   headerParser
 }
 
-// Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
-// response with a positive size is simple but incomplete. The response is valid until the next Read, and its
-// body points into b. The value slices of its header stay valid.
+// Read is like ReadHeader, but also takes the body of a simple response that is entirely in b. That body points into
+// b, and size includes it. The response is valid until the next Read. The value slices of its header stay valid.
+//
+// A simple response has a final status that allows a body, has one Content-Length, and keeps its connection open.
 func (r *ResponseParser) Read(b []byte) (resp *http.Response, size int) {
-	resp, headerSize := r.ReadHeader(b)
-	if resp == nil || resp.Close || resp.ContentLength < 0 || !statusAllowsBody(resp.StatusCode) {
-		return nil, 0
+	resp, size = r.ReadHeader(b)
+	if resp == nil || resp.Close || resp.ContentLength <= 0 || resp.ContentLength > int64(len(b)-size) {
+		return resp, size
 	}
-	size = headerSize + int(resp.ContentLength)
-	if resp.ContentLength > int64(len(b)-headerSize) {
-		return nil, size
-	}
-	if resp.ContentLength > 0 {
-		resp.Body = r.body.resetTo(b[headerSize:size:size])
-	}
-	return resp, size
+	end := size + int(resp.ContentLength)
+	resp.Body = r.body.resetTo(b[size:end:end])
+	return resp, end
 }
 
 // ReadHeader parses the response header at the start of b exactly as http.ReadResponse would, and returns it with

@@ -10,8 +10,7 @@ import (
 	"testing"
 )
 
-// isSimpleByResponse maps raw responses to whether they are simple, that is, whether ReadResponse parses them
-// instead of leaving them to net/http.
+// isSimpleByResponse maps raw responses to whether they are simple and complete, so that Read takes their body too.
 var isSimpleByResponse = map[string]bool{
 	"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhelloHTTP/1.1":                    true,
 	"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n":                                                      true,
@@ -84,8 +83,7 @@ func TestOnlyConnectionKeepAliveIsSimple(t *testing.T) {
 	}
 }
 
-// FuzzReadResponse checks that ReadResponse either declines its input without consuming it, or parses it
-// exactly as http.ReadResponse does.
+// FuzzReadResponse checks that Read either declines its input, or parses it exactly as http.ReadResponse does.
 func FuzzReadResponse(f *testing.F) {
 	for raw := range isSimpleByResponse {
 		f.Add([]byte(raw))
@@ -121,14 +119,25 @@ func compareResponseHeaderWithNetHTTP(t *testing.T, input []byte) {
 	}
 }
 
-// compareResponseWithNetHTTP reports whether ReadResponse accepts input, and fails the test if net/http
+// readSimpleResponse returns the simple response that is entirely in r's buffer. Otherwise it consumes nothing.
+func readSimpleResponse(r *bufio.Reader) *http.Response {
+	buffered, _ := r.Peek(r.Buffered())
+	resp, size := new(ResponseParser).Read(buffered)
+	if resp == nil || resp.Body == nil || resp.Close || !statusAllowsBody(resp.StatusCode) {
+		return nil
+	}
+	_, _ = r.Discard(size)
+	return resp
+}
+
+// compareResponseWithNetHTTP reports whether readSimpleResponse accepts input, and fails the test if net/http
 // parses it differently.
 func compareResponseWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	t.Helper()
 	r := bufio.NewReaderSize(bytes.NewReader(input), 8<<10)
 	_, _ = r.Peek(1)
 	bufferedBefore := r.Buffered()
-	ours := ReadResponse(r)
+	ours := readSimpleResponse(r)
 	if ours == nil {
 		if r.Buffered() != bufferedBefore {
 			t.Fatalf("%q is not simple, and %d bytes are gone", input, bufferedBefore-r.Buffered())

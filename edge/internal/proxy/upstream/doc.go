@@ -7,7 +7,7 @@
 // proxied call. Only HTTP/2, for gRPC and for functions that declare h2c, uses net/http.
 //
 // The standard httputil.ReverseProxy has the same cost, rewrites some paths, and has to guess whether a request was
-// sent. Here, http.ReadResponse parses all but the simplest responses. The price is that we maintain an HTTP/1.1
+// sent. Here, http.ReadResponse parses only the unusual response headers. The price is that we maintain an HTTP/1.1
 // client, and undo a few changes that net/http makes to headers. Setting fewer read deadlines and visiting the poller
 // only once saves nothing.
 //

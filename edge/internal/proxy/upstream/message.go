@@ -246,6 +246,9 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 		if resp, size := c.parser.Read(buffered); resp != nil {
 			ScanHeader(buffered).Restore(resp.Header)
 			_, _ = c.reader.Discard(size) // cannot fail either
+			if resp.Body == nil {
+				resp.Body = c.streamBody(resp, len(buffered) == c.reader.Size())
+			}
 			return resp, nil
 		}
 	}
@@ -287,22 +290,13 @@ func (c *Conn) readWithNetHTTP(request *http.Request) (*http.Response, error) {
 		return nil, errLateSurplus
 	}
 	details := ScanHeader(buffered)
-	mayHaveMore := len(buffered) == c.reader.Size()
 	resp, err := http.ReadResponse(c.reader, request)
 	if err != nil {
 		return nil, err
 	}
 	details.Restore(resp.Header)
-	switch {
-	case resp.Body == http.NoBody:
-	case len(resp.TransferEncoding) > 0:
-		c.chunkedBody = chunkedBody{reader: c.reader, response: resp}
-		if mayHaveMore {
-			c.chunkedBody.reader = c.gather(c.reader)
-		}
-		resp.Body = &c.chunkedBody
-	case mayHaveMore:
-		resp.Body = c.gather(resp.Body)
+	if resp.Body != http.NoBody {
+		resp.Body = c.streamBody(resp, len(buffered) == c.reader.Size())
 	}
 	return resp, nil
 }

@@ -2,41 +2,69 @@ package upstream
 
 import (
 	"io"
+	"net/http"
 
 	"golang.org/x/sys/unix"
 )
 
-// gatheringBody is the body of a response whose start has filled the Conn's read buffer. Its first Read adds what has
-// arrived beyond that buffer, so that the caller's connection gets both in one write. A larger buffer would do the same,
-// but every idle connection would keep it.
-type gatheringBody struct {
-	source      io.Reader // reads from conn.reader
+// streamBody returns the body of resp, whose header has just been read. wasBufferFull is true if the start of the
+// response has filled the read buffer. Closing the body does nothing: the connection is closed unless the body was read
+// to its end.
+func (c *Conn) streamBody(resp *http.Response, wasBufferFull bool) io.ReadCloser {
+	var source io.Reader = c.reader
+	if wasBufferFull {
+		source = &gatheringReader{conn: c}
+	}
+	switch {
+	case len(resp.TransferEncoding) > 0:
+		c.chunkedBody = chunkedBody{reader: source, response: resp}
+		return &c.chunkedBody
+	case resp.ContentLength >= 0:
+		return &fixedLengthBody{io.LimitedReader{R: source, N: resp.ContentLength}}
+	}
+	return io.NopCloser(source)
+}
+
+// fixedLengthBody is the body of a response with a Content-Length.
+type fixedLengthBody struct{ rest io.LimitedReader }
+
+// Read returns io.EOF together with the last bytes, and io.ErrUnexpectedEOF if the connection ends before them.
+func (b *fixedLengthBody) Read(p []byte) (int, error) {
+	n, err := b.rest.Read(p)
+	switch {
+	case b.rest.N == 0:
+		return n, io.EOF
+	case err == io.EOF: // Read returns io.EOF unwrapped
+		return n, io.ErrUnexpectedEOF
+	}
+	return n, err
+}
+
+func (b *fixedLengthBody) Close() error { return nil }
+
+// gatheringReader reads from a Conn whose buffer was full. Its first Read adds what has arrived beyond that buffer, so
+// that the caller's connection gets both in one write. A larger buffer would do the same, but every idle connection
+// would keep it.
+type gatheringReader struct {
 	conn        *Conn
 	hasGathered bool
 	err         error // of the added read, for the next Read: the bytes before it must reach the caller first
 }
 
-func (c *Conn) gather(source io.Reader) *gatheringBody {
-	return &gatheringBody{source: source, conn: c}
-}
-
 // Read implements io.Reader. It never waits once it has read something.
-func (b *gatheringBody) Read(p []byte) (int, error) {
-	if b.err != nil {
-		return 0, b.err
+func (g *gatheringReader) Read(p []byte) (int, error) {
+	if g.err != nil {
+		return 0, g.err
 	}
-	n, err := b.source.Read(p)
-	if err == nil && !b.hasGathered && n < len(p) && b.conn.isReadable() {
+	n, err := g.conn.reader.Read(p)
+	if err == nil && !g.hasGathered && n < len(p) && g.conn.isReadable() {
 		var added int
-		added, b.err = b.source.Read(p[n:])
+		added, g.err = g.conn.reader.Read(p[n:])
 		n += added
 	}
-	b.hasGathered = true
+	g.hasGathered = true
 	return n, err
 }
-
-// Close does nothing. The connection is closed unless the body was read to its end.
-func (b *gatheringBody) Close() error { return nil }
 
 // isReadable reports whether a read is certain not to block. It does not peek, because that would consume the error
 // of a reset.

@@ -84,3 +84,27 @@ func TestResetRightAfterTheBufferFollowsItsBytes(t *testing.T) {
 		t.Errorf("second Read() = %d, %v; want 0 and a reset", got, err)
 	}
 }
+
+func TestBodyEndsAtItsLength(t *testing.T) {
+	t.Parallel()
+	const length = 2 * readBufferSize
+	for name, c := range map[string]struct {
+		sentBytes int
+		wantErr   error
+	}{
+		"complete":  {length, nil},
+		"truncated": {length - 1, io.ErrUnexpectedEOF},
+	} {
+		for _, version := range []string{"HTTP/1.1", "HTTP/1.0"} { // each has its own parser
+			header := fmt.Sprintf("%s 200 OK\r\nConnection: keep-alive\r\nContent-Length: %d\r\n\r\n", version, length)
+			_, resp, replica := receiveResponse(t, header+strings.Repeat("x", c.sentBytes))
+			if c.wantErr != nil {
+				_ = replica.Close()
+			}
+			if got, err := io.ReadAll(resp.Body); len(got) != c.sentBytes || !errors.Is(err, c.wantErr) {
+				t.Errorf("%s, %s: read %d bytes and %v, want %d and %v", name, version, len(got), err, c.sentBytes, c.wantErr)
+			}
+			_ = resp.Body.Close()
+		}
+	}
+}
