@@ -4,6 +4,15 @@
 // An operation ends in one of three ways: with a result, with ErrNotApplied (it was not applied and never
 // will be), or with ErrOutcomeUnknown (it may have been applied).
 //
+// # Connections
+//
+// With Options.Pool, the RPCs to the leader that do not wait use HTTP/1.1, and the goroutine that makes one also writes
+// and reads it. Long polls, logs, the bodies of calls and the RPCs to other nodes use HTTP/2, whose pings tell a quiet
+// node from a dead one. The delivery stream has a connection of its own; see package deliverconn.
+//
+// HTTP/1.1 cannot tell whether a node has read a request before it closed the connection. A write that crosses the
+// shutdown of the leader therefore has an unknown outcome.
+//
 // # Even batches
 //
 // A client has two batches in flight. If the first took nearly all pending operations, the client, the nodes and the
@@ -25,6 +34,5 @@
 //
 // Batches are encoded with the protobuf library, like all messages, although it allocates several times for each
 // operation. A hand-written codec for the two batch messages was faster, but made almost no difference to any benchmark
-// of the queue. vtprotobuf generates code for all messages, although only two matter. Switching to HTTP/1.1 makes no
-// difference.
+// of the queue. vtprotobuf generates code for all messages, although only two matter.
 package queueclient

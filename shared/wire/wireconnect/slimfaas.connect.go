@@ -96,7 +96,7 @@ type QueueServiceClient interface {
 	// that none was applied. After any other RPC error, the outcome of every operation is unknown.
 	Submit(context.Context, *connect.Request[wire.SubmitRequest]) (*connect.Response[wire.SubmitResponse], error)
 	// Deliver is the one stream that an edge keeps open to the leader. It carries the edge's session and heartbeats, the
-	// attempts granted to it, and their results.
+	// attempts granted to it, and their results. Edges use this RPC only with a leader that lacks package deliverconn.
 	Deliver(context.Context) *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
 	// Heartbeat keeps a scaler's session alive. It writes nothing to the Raft log.
 	Heartbeat(context.Context, *connect.Request[wire.HeartbeatRequest]) (*connect.Response[wire.HeartbeatResponse], error)
@@ -248,7 +248,7 @@ type QueueServiceHandler interface {
 	// that none was applied. After any other RPC error, the outcome of every operation is unknown.
 	Submit(context.Context, *connect.Request[wire.SubmitRequest]) (*connect.Response[wire.SubmitResponse], error)
 	// Deliver is the one stream that an edge keeps open to the leader. It carries the edge's session and heartbeats, the
-	// attempts granted to it, and their results.
+	// attempts granted to it, and their results. Edges use this RPC only with a leader that lacks package deliverconn.
 	Deliver(context.Context, *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error
 	// Heartbeat keeps a scaler's session alive. It writes nothing to the Raft log.
 	Heartbeat(context.Context, *connect.Request[wire.HeartbeatRequest]) (*connect.Response[wire.HeartbeatResponse], error)
