@@ -38,6 +38,8 @@ type assigner struct {
 	sessions       map[uint64]*session
 	connectedEdges []*session
 	edgeCursor     int // rotates the starting point of pickEdge
+	// lastDirectGrantID is the call for which tryReserveDirectGrant last succeeded.
+	lastDirectGrantID raftcmd.ID
 
 	attemptsToFinish []*attempt // ended attempts whose outcome (a raftcmd.Finish) has yet to be proposed
 	sessionsToExpire []*session
@@ -263,6 +265,7 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 		att.holdsSlot = true
 		att.countsAsLoad = true
 		att.isDirectGrant = pending.isDirectGrant
+		att.overlapsPrevious = pending.overlapsPrevious
 	} else {
 		if !isInitialLoad { // the grant was committed after it had been rolled back, which has requeued the call
 			q.markCancelled(c.Seq)

@@ -30,6 +30,7 @@ type attempt struct {
 	stopNotice       string // why SlimFaas has stopped its replica, or empty
 
 	isDirectGrant        bool // the edge that enqueued the call gets the grant in that RPC's response
+	overlapsPrevious     bool // see pendingGrant
 	grantSendStarted     bool // the stream's writer has begun to send the grant
 	grantSent            bool // the edge has received the grant, or may have
 	timesMissingFromEdge int  // times in a row that the edge listed its grants and omitted this one
@@ -52,6 +53,13 @@ func (att *attempt) abandonedResult(reason string) attemptResult {
 	return noResponseResult(reason)
 }
 
+// mustFinishAtOnce reports whether a caller or another call may be waiting for the commit of finishCommand. That
+// includes every stream message, since none gets a direct grant.
+func (att *attempt) mustFinishAtOnce() bool {
+	return !att.overlapsPrevious || att.OrderingKey != 0 || att.RetainResponse ||
+		att.finishCommand.Outcome != raftcmd.OutcomeSucceeded
+}
+
 // pendingGrant is a grant that is being proposed to the Raft log. It holds a concurrency slot, which the
 // attempt takes over.
 type pendingGrant struct {
@@ -62,6 +70,9 @@ type pendingGrant struct {
 	spec          *function.Specification
 	isOrphan      bool // the function was deleted: the grant only serves to dead-letter the call
 	isDirectGrant bool // proposed together with the call's Accept command, so its sequence number is not known yet
+	// overlapsPrevious means that this is a direct grant, and that the call of the previous one had not finished. Its
+	// caller probably submits calls in a series, without waiting for their results.
+	overlapsPrevious bool
 	// callHasChanged means that the call has finished, was redriven, or has lost or got its ordering key meanwhile. If
 	// the grant fails, callMayStart then decides whether the call returns to the queue.
 	callHasChanged, callMayStart bool

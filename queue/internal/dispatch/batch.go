@@ -25,6 +25,8 @@ type batch struct {
 	// uploadDrops are the partly or fully uploaded request bodies that timed out before a call claimed them.
 	uploadDrops []*trackedUpload
 	grants      []*pendingGrant
+	// canWait means that no call is held up if the batch waits to share the log entry of the next submission.
+	canWait bool
 }
 
 // takeBatch collects the commands of the next proposal. It returns a batch without commands if there is
@@ -72,6 +74,9 @@ func (a *assigner) takeBatch(now time.Time) batch {
 			MaxAttempts: maxAttempts(pending.spec),
 		})
 	}
+	// A runnable queue waits for an edge's capacity, which the commit frees.
+	b.canWait = len(b.commands) == len(b.finishedAttempts) && len(a.runnableQueues) == 0 &&
+		!slices.ContainsFunc(b.finishedAttempts, (*attempt).mustFinishAtOnce)
 	return b
 }
 

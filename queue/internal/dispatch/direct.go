@@ -48,13 +48,15 @@ func (a *assigner) tryReserveDirectGrant(
 	q.noteProbe(replica, 0, now)
 	edge.load++
 	pending := &pendingGrant{
-		queuedCall:    queuedCall{id: id},
-		functionQueue: q,
-		replica:       replica,
-		session:       edge,
-		spec:          q.Spec,
-		isDirectGrant: true,
+		queuedCall:       queuedCall{id: id},
+		functionQueue:    q,
+		replica:          replica,
+		session:          edge,
+		spec:             q.Spec,
+		isDirectGrant:    true,
+		overlapsPrevious: a.attempts[a.lastDirectGrantID] != nil,
 	}
+	a.lastDirectGrantID = id
 	a.pendingGrants[id] = pending
 	return pending
 }

@@ -297,3 +297,59 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	}
 	fx.wantSlotsReleased("f", edge)
 }
+
+func TestOnlyTheSuccessOfACallInASeriesCanWait(t *testing.T) {
+	t.Parallel()
+	type series struct {
+		fx   *fixture
+		edge *session
+	}
+	submit := func(s series) *attempt { return s.fx.acceptWithDirectGrantAndFault("f", s.edge, noFault) }
+	for name, test := range map[string]struct {
+		// finish runs while an earlier call is in progress, and ends an attempt.
+		finish func(s series, earlier *attempt)
+		want   bool
+	}{
+		"in a series": {func(s series, _ *attempt) { s.fx.respond(s.edge, submit(s), 200) }, true},
+		"first call":  {func(s series, earlier *attempt) { s.fx.respond(s.edge, earlier, 200) }, false},
+		"failure":     {func(s series, _ *attempt) { s.fx.respond(s.edge, submit(s), 500) }, false},
+		"after the previous result": {func(s series, earlier *attempt) {
+			s.fx.respond(s.edge, earlier, 200)
+			s.fx.proposeUntilIdle()
+			s.fx.respond(s.edge, submit(s), 200)
+		}, false},
+		"ordering key": {func(s series, _ *attempt) {
+			s.fx.orderingKey = 7
+			s.fx.respond(s.edge, submit(s), 200)
+		}, false},
+		"kept result": {func(s series, _ *attempt) {
+			att := submit(s)
+			att.RetainResponse = true
+			s.fx.respond(s.edge, att, 200)
+		}, false},
+		"from the backlog": {func(s series, _ *attempt) {
+			id := s.fx.acceptCall("f")
+			s.fx.proposeUntilIdle()
+			s.fx.respond(s.edge, s.fx.wantOnlyGrant(s.edge, id), 200)
+		}, false},
+		"another call is due": {func(s series, _ *attempt) {
+			att := submit(s)
+			s.fx.acceptCall("f")
+			s.fx.respond(s.edge, att, 200)
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			fx := newFixture(t)
+			fx.setFunction("f", 10, 10, "f-0")
+			s := series{fx, fx.connectEdge("edge-0", 10)}
+			fx.proposeUntilIdle()
+			test.finish(s, submit(s))
+			b := fx.assigner.takeBatch(fx.now)
+			if len(b.finishedAttempts) != 1 || b.canWait != test.want {
+				t.Errorf("the batch ends %d attempts, and canWait = %t; want 1 and %t",
+					len(b.finishedAttempts), b.canWait, test.want)
+			}
+		})
+	}
+}

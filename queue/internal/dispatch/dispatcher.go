@@ -40,6 +40,8 @@ type RaftNode interface {
 	// Propose commits commands and returns their results and log index. It returns within a few seconds. By
 	// then, Dispatcher.OnApplied has been called for everything that was committed.
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
+	// ProposeWithNext is like Propose, but waits a few milliseconds to share a log entry with the next proposal.
+	ProposeWithNext(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	// View calls read with the state machine, which does not change during the call.
 	View(read func(*fsm.Machine))
 	// Payload returns the stored request of the call with this sequence number.
@@ -214,6 +216,8 @@ func (d *Dispatcher) runProposer(ctx context.Context, a *assigner) {
 		}
 		b, nextTickAt := d.tickAndCollectBatch(a)
 		if len(b.commands) > 0 {
+			// One slot stays free for a batch that cannot wait, and that takes the waiting one along.
+			b.canWait = b.canWait && len(inFlightSlots) == 1
 			inFlight.Go(func() {
 				defer func() { <-inFlightSlots }()
 				d.proposeBatch(ctx, a, b)
@@ -277,7 +281,11 @@ func (d *Dispatcher) tickAndCollectBatch(a *assigner) (b batch, nextTickAt time.
 
 func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
 	d.omitResponsesOverQuota(b.commands)
-	results, _, err := d.config.Raft.Propose(ctx, b.commands)
+	propose := d.config.Raft.Propose
+	if b.canWait {
+		propose = d.config.Raft.ProposeWithNext
+	}
+	results, _, err := propose(ctx, b.commands)
 	if err == nil {
 		d.withAssigner(a, func(now time.Time) { a.onBatchCommitted(b, results, now) })
 		d.wakeProposer.Send()

@@ -42,6 +42,10 @@
 // lost, the leader releases the attempt like any grant that has not arrived. Delayed calls, large bodies and edges with
 // EDGE_DELIVER turned off do not benefit.
 //
+// If such a call is submitted before the previous one has finished, its success waits up to 3 ms to share the log entry
+// of the next submission. A caller that submits calls in a series then needs one commit for each, instead of two.
+// Failures, stream messages, and calls with an ordering key or a kept result never wait.
+//
 // # Recovering from failures
 //
 //   - When an edge's session ends, its attempts end with the error "edge lost". An edge that has sent no heartbeat for

@@ -22,6 +22,10 @@ func (readOnlyRaftNode) Propose(context.Context, []raftcmd.Command) ([]fsm.Resul
 	return nil, 0, nil
 }
 
+func (readOnlyRaftNode) ProposeWithNext(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
+	return nil, 0, nil
+}
+
 // A function's response to an async call is retained for the caller to fetch. If it exceeds the storage
 // quota, a note that says so is stored instead, and the call still succeeds.
 func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {

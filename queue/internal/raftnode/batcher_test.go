@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -81,6 +83,44 @@ func TestOnlyQueuedProposalCanBeWithdrawn(t *testing.T) {
 	if b.tryWithdraw(second) {
 		t.Fatal("a submitted proposal was withdrawn, and would be reported as not submitted")
 	}
+}
+
+func TestWaitingProposalJoinsTheNextOrGoesAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBatcher(nil)
+		expectBatch := func(wantSize int, wantDelay time.Duration) {
+			t.Helper()
+			startedAt := time.Now()
+			<-b.workReady
+			batch := b.takeBatch()
+			if delay := time.Since(startedAt); len(batch) != wantSize || delay != wantDelay {
+				t.Errorf("got %d proposals after %v, want %d after %v", len(batch), delay, wantSize, wantDelay)
+			}
+			b.completeAll(batch, proposalResult{})
+			synctest.Wait()
+		}
+		startWaiting := func(ctx context.Context) {
+			go b.propose(ctx, make([][]byte, 1), maxSharingDelay)
+			synctest.Wait()
+			if batch := b.takeBatch(); batch != nil {
+				t.Fatalf("takeBatch() = %v during the wait, want nil", batch)
+			}
+		}
+		startWaiting(t.Context())
+		expectBatch(1, maxSharingDelay)
+
+		startWaiting(t.Context())
+		go b.propose(t.Context(), make([][]byte, 1), 0)
+		expectBatch(2, 0)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		startWaiting(ctx)
+		cancel()
+		expectBatch(0, 0)
+		if len(b.queue) != 0 {
+			t.Errorf("%d withdrawn proposals stay queued and would delay a shutdown, want 0", len(b.queue))
+		}
+	})
 }
 
 func TestBatcherRejectsWhenFullOrClosed(t *testing.T) {
