@@ -134,7 +134,7 @@ func (request *scaleRequest) parse(
 		}
 		duration = time.Duration(*request.ForSeconds) * time.Second
 	}
-	spec := f.Spec()
+	spec := f.Spec().At(time.Now())
 	minReplicas := spec.ReplicasMin
 	if spec.Scale != nil && spec.Scale.ReplicaMax != nil {
 		maxReplicas = *spec.Scale.ReplicaMax
@@ -143,8 +143,8 @@ func (request *scaleRequest) parse(
 		maxReplicas = math.MaxInt32
 	}
 	if *request.Replicas == 0 && minReplicas > 0 {
-		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (SlimFaas/ReplicasMin); to replace them, run %s",
-			f.Name(), minReplicas, suggest.Command("restart", f.Name()))
+		return 0, 0, fmt.Errorf("%s must keep at least %d replicas (%s); to replace them, run %s",
+			f.Name(), minReplicas, spec.ReplicasMinKey(), suggest.Command("restart", f.Name()))
 	}
 	if *request.Replicas < int64(max(minReplicas, 0)) || *request.Replicas > int64(maxReplicas) {
 		//nolint:staticcheck // starts with a JSON field name
