@@ -54,6 +54,7 @@ e2e-kube-long: e2e-kube ## run e2e-kube at full size, apart from the tests of e2
 e2e-kube-limits: KUBE_TESTS = $(kube_e2e) -test.run "$(or $(RUN),$(kube_limits))"
 e2e-kube-limits: e2e-kube ## enforce the limits on latency and memory at full size, on a quiet machine
 e2e-kube-helm: export HELM := $(CURDIR)/bin/helm
+e2e-kube-helm: KUBE_IMAGES += -image slimfaas/redis-server:dev=$(shell command -v redis-server)
 e2e-kube-helm: KUBE_TESTS = cd ../helm && $(root)/bin/kube-helm.test -test.v -test.run "$(or $(RUN),.)"
 e2e-kube-helm: bin/helm e2e-kube ## install, upgrade and roll back the Helm chart (needs root); RUN=regexp
 e2e-kube-edges: override KWOK := false
