@@ -39,6 +39,8 @@ type Snapshot struct {
 	Addresses map[string]statusview.Address `json:"Addresses,omitempty"`
 	// Notes are hints that do not count as problems.
 	Notes []health.Issue `json:"Notes,omitempty"`
+	// Followers are the workloads that sleep and wake with the functions of their namespace.
+	Followers []statusview.Follower `json:"Followers,omitempty"`
 
 	allIssues   []health.Issue // every issue; Issues merges those of one kind
 	healthInput health.Input   // from which they were found
@@ -55,6 +57,9 @@ func (s Snapshot) diff(earlier Snapshot) (delta statusview.SnapshotDelta, change
 	}
 	if !slices.Equal(s.Notes, earlier.Notes) {
 		delta.Notes = append([]health.Issue{}, s.Notes...)
+	}
+	if !slices.Equal(s.Followers, earlier.Followers) {
+		delta.Followers = append([]statusview.Follower{}, s.Followers...)
 	}
 	delta.Hosts = diffMaps(s.Hosts, earlier.Hosts)
 	delta.Addresses = diffMaps(s.Addresses, earlier.Addresses)
@@ -76,7 +81,8 @@ func (s Snapshot) diff(earlier Snapshot) (delta statusview.SnapshotDelta, change
 		delta.RemovedFunctions = append(delta.RemovedFunctions, row.Name)
 	}
 	return delta, delta.System != nil || delta.Issues != nil || len(delta.ChangedFunctions) > 0 ||
-		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0 || len(delta.Addresses) > 0 || delta.Notes != nil
+		len(delta.RemovedFunctions) > 0 || len(delta.Hosts) > 0 || len(delta.Addresses) > 0 || delta.Notes != nil ||
+		delta.Followers != nil
 }
 
 // diffMaps returns the entries that have changed, with the zero value for those that are gone.

@@ -3,6 +3,8 @@ package dashboard
 import (
 	"maps"
 	"testing"
+
+	"github.com/slimfaas/slimfaas/shared/api/statusview"
 )
 
 func TestDiffHasOnlyChangedHosts(t *testing.T) {
@@ -15,5 +17,13 @@ func TestDiffHasOnlyChangedHosts(t *testing.T) {
 	}
 	if delta, changed := current.diff(current); changed {
 		t.Errorf("an unchanged snapshot has the delta %+v", delta)
+	}
+}
+
+func TestDiffSaysThatTheLastFollowerIsGone(t *testing.T) {
+	t.Parallel()
+	earlier := Snapshot{Followers: []statusview.Follower{{Name: "db.shop"}}}
+	if delta, changed := (Snapshot{}).diff(earlier); !changed || delta.Followers == nil || len(delta.Followers) > 0 {
+		t.Errorf("Followers = %#v, changed = %t; want an empty list that is not nil", delta.Followers, changed)
 	}
 }

@@ -11,7 +11,7 @@ import { Filters, Table, afterPaint, filterAndSort, numericColumns, pageSize } f
 const nothing = () => null;
 const parts = {
   BulkActions: nothing, Calls: nothing, Data: nothing, FunctionDetails: nothing, Jobs: nothing, Metrics: nothing,
-  Streams: nothing,
+  Followers: nothing, Streams: nothing,
 };
 
 const tabs = { "": "Overview", calls: "Calls", metrics: "Metrics", jobs: "Jobs", data: "Data", streams: "Streams" };
@@ -140,6 +140,7 @@ class Page extends Component {
         open=${open} detail=${parts.FunctionDetails} range=${range} now=${now}
         system=${seen.system} addresses=${seen.addresses} issues=${seen.issues} />
       ${rows.length === 0 && all.length > 0 && html`<p class="more">No functions match the filter.</p>`}
+      ${(!view || view === "all") && html`<${parts.Followers} followers=${seen.followers} find=${find} />`}
       ${all.length > 0 && rows.length <= limit && html`
         <div class="metrics card"><${parts.Metrics} range=${range} /></div>`}
     `;
@@ -233,7 +234,7 @@ async function loadLazyParts() {
   try {
     const modules = [
       import("./data.js"), import("./bulk.js"), import("./function.js"), import("./jobs.js"), import("./metrics.js"),
-      import("./streams.js"), import("./asynccalls.js"),
+      import("./streams.js"), import("./asynccalls.js"), import("./followers.js"),
     ];
     Object.assign(parts, ...(await Promise.all(modules)));
     renderPage();

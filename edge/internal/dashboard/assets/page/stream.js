@@ -7,7 +7,10 @@ const reconnectDelayMs = 700;
 // emptyState returns the state that the page renders. The shared worker and each tab build it from messages. ahead
 // is how far the edge's clock is ahead of the browser's, in milliseconds.
 export function emptyState() {
-  return { live: false, system: null, functions: new Map(), addresses: new Map(), issues: [], notes: [], ahead: 0 };
+  return {
+    live: false, system: null, functions: new Map(), addresses: new Map(), followers: [], issues: [], notes: [],
+    ahead: 0,
+  };
 }
 
 // merge applies a message to a state.
@@ -16,6 +19,7 @@ export function merge(state, message) {
   if (message.whole) Object.assign(state, { functions: new Map(), addresses: new Map() });
   if (message.whole || message.Troubles) state.issues = message.Troubles ?? [];
   if (message.whole || message.Notes) state.notes = message.Notes ?? [];
+  if (message.whole || message.Followers) state.followers = message.Followers ?? [];
   if (message.System) state.system = message.System;
   if (message.Now) state.ahead = message.Now - Date.now();
   for (const f of message.Functions ?? []) state.functions.set(f.Name, f);
@@ -30,7 +34,7 @@ export function merge(state, message) {
 export function fullSnapshot(state) {
   return {
     whole: true, live: state.live, System: state.system, Functions: [...state.functions.values()],
-    Addresses: Object.fromEntries(state.addresses), Troubles: state.issues, Notes: state.notes,
+    Addresses: Object.fromEntries(state.addresses), Troubles: state.issues, Notes: state.notes, Followers: state.followers,
     Now: state.system && Date.now() + state.ahead,
   };
 }
