@@ -132,9 +132,11 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		}
 		snapshot.Functions = append(snapshot.Functions, row)
 		input := c.functionHealthInput(f, &totalLoad, asyncCalls, queueStats != nil)
-		input.DependencyIsStarting = input.WaitsForDependency && c.hasStartingDependency(f, map[string]bool{})
+		input.DependencyIsStarting = input.WaitsForDependency &&
+			(f.AwaitsStartingFollowers() || c.hasStartingDependency(f, map[string]bool{}))
 		healthInput.Functions = append(healthInput.Functions, input)
 	}
+	snapshot.Followers = c.Functions.Followers()
 	snapshot.addHealthIssues(healthInput, now)
 	snapshot.Notes = append(health.DescribeScarceKeys(queueStats.GetLimits()),
 		health.DescribeUnreadStreams(queueStats.GetUnreadStreams(), healthInput.Suggest)...)

@@ -90,6 +90,8 @@ type SnapshotDelta struct {
 	// Issues is the complete, possibly empty list if it has changed, and nil otherwise.
 	Issues []function.Issue `json:"Troubles,omitzero"`
 	Notes  []function.Issue `json:"Notes,omitzero"` // likewise
+	// Followers is like Issues.
+	Followers []Follower `json:"Followers,omitzero"`
 	// Hosts has the host names that have changed. An empty one has been removed.
 	Hosts map[string]string `json:"Hosts,omitempty"`
 	// Addresses has the addresses that have changed, likewise.

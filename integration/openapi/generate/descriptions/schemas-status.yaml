@@ -54,6 +54,18 @@ schemas:
       Troubles: The current health issues. Only with `troubles`.
       Checks: The checks of `slimfaas doctor`. Only with `troubles` and `checks`.
       Now: The edge's time in Unix milliseconds, for comparison with `SleepsAt`. Only with `troubles`.
+      Followers: The workloads that sleep and wake with the functions of their namespace. Only for operators.
+  Follower:
+    go: shared/api/statusview.Follower
+    text: A Kubernetes workload that is no function, in a Namespace with `SlimFaas/SleepAll`.
+    fields:
+      Name: Its name and namespace, as in `db.staging`.
+      Kind: "`Deployment` or `StatefulSet`."
+      State: >-
+        `Ready`, `Starting`, `Failing` (a pod cannot run), `Asleep`, or `Stopped` (its owner has it at 0 replicas).
+      Ready: The number of ready replicas.
+      Replicas: The replica count that it has, or returns to when it wakes.
+      Reason: Why it is in this state.
   OverviewFunction:
     go: shared/api/statusview.ListedFunction
     text: A function in the overview. Health issues and the fields after them appear only with `troubles`.
@@ -571,6 +583,7 @@ schemas:
       Hosts: The host name (`SlimFaas/Host`) of each function that has one, by function name.
       Addresses: Where an operator can call each function, by function name.
       Notes: *notes
+      Followers: All followers.
   SnapshotChange:
     go: shared/api/statusview.SnapshotDelta
     text: What has changed since the previous event.
@@ -583,6 +596,7 @@ schemas:
       Addresses: The addresses that have changed, by function name. An empty one was removed.
       Troubles: The complete list of health issues, if it has changed.
       Notes: The complete list of notes, if it has changed.
+      Followers: The complete list of followers, if it has changed.
   SnapshotSystem:
     go: shared/api/statusview.System
     text: The state of the SlimFaas components.
