@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -66,6 +67,7 @@ For job/NAME, show the schedules of a job, how its last run ended, and why runs 
 			if err == nil && isJob {
 				resp = e.addJobHistory(ctx, resp)
 			}
+			_, isRefusal := errors.AsType[*responseError](err)
 			switch {
 			case isNotFound(err) && isJob:
 				// If the job exists, the 404 means that /explain is hidden from this caller.
@@ -77,11 +79,13 @@ For job/NAME, show the schedules of a job, how its last run ended, and why runs 
 				return fmt.Errorf("%s is a job; use %s", name, e.Suggest.Command("explain", "job/"+name))
 			case isNotFound(err):
 				return e.diagnoseFunctionNotFound(ctx, name)
-			case err != nil:
+			case isRefusal && !isJob:
 				// If the list cannot be read, err is the better message.
-				if listing, _ := e.fetchOverview(ctx, name); !isJob && len(listing.Followers) > 0 {
+				if listing, _ := e.fetchOverview(ctx, name); len(listing.Followers) > 0 {
 					return printFollower(c.OutOrStdout(), listing.Followers[0], *asJSON)
 				}
+				return err
+			case err != nil:
 				return err
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)

@@ -34,8 +34,8 @@ export function merge(state, message) {
 export function fullSnapshot(state) {
   return {
     whole: true, live: state.live, System: state.system, Functions: [...state.functions.values()],
-    Addresses: Object.fromEntries(state.addresses), Troubles: state.issues, Notes: state.notes, Followers: state.followers,
-    Now: state.system && Date.now() + state.ahead,
+    Addresses: Object.fromEntries(state.addresses), Troubles: state.issues, Notes: state.notes,
+    Followers: state.followers, Now: state.system && Date.now() + state.ahead,
   };
 }
 
