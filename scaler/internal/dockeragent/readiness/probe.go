@@ -99,7 +99,7 @@ func (target *Target) explainProbeError(err error) string {
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
 		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`,
-			err, function.AnnotationHealth)
+			err, function.AnnotationHealth) + probe.H2CAdvice
 	}
 	return err.Error()
 }
