@@ -41,7 +41,8 @@ func (result *explanation) print(out io.Writer, listing *overview, suggest wire.
 	if listed.Unreachable != "" {
 		functionURL = "none, because " + listed.Unreachable
 	}
-	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(listed.State),
+	state := displayState(listed.State, listed.Paused, listed.Stopped)
+	fmt.Fprintf(out, "%s %s: %s.\n", result.Function, result.describeState(state),
 		printable.Escape(strings.TrimSuffix(result.describeCause(listed.State), ".")))
 	summary := result.summaryRows(functionURL, result.describeNext(listed.State))
 	problems, commands := result.problemRows(&listed, suggest)
@@ -74,6 +75,8 @@ func (result *explanation) describeState(listedState string) string {
 	switch {
 	case result.Pause != nil:
 		return "is paused"
+	case listedState == "Stopped":
+		return "is stopped"
 	case listedState == "Crashing":
 		return "is crashing"
 	case result.Replicas.Ready > 0:
@@ -156,7 +159,8 @@ func describeActivity(activity *statusview.Activity) string {
 // adviseOnLastCall says how to keep requests like the last one from waking the function, if they can.
 func (result *explanation) adviseOnLastCall() string {
 	call := result.LastCall
-	if call == nil || call.Kind != function.ActivityRequest || result.Inputs.ReplicasMin > 0 || result.Pause != nil {
+	ignoresCalls := result.Inputs.ReplicasMin > 0 || result.Pause != nil || result.ReasonCode == function.CodeStoppedByUser
+	if call == nil || call.Kind != function.ActivityRequest || ignoresCalls {
 		return ""
 	}
 	remedy := "a part of its user agent in " + function.AnnotationNoWakeUserAgents

@@ -53,6 +53,8 @@ type Function struct {
 
 	// Paused is true while an operator has paused the function, which keeps it at zero replicas.
 	Paused bool `json:"Paused,omitempty"`
+	// Stopped is true while the function's container is stopped by hand.
+	Stopped bool `json:"Stopped,omitempty"`
 
 	// Trouble names the kind of the function's most severe health issue, and TroubleText describes that issue
 	// to users. Both are empty for a healthy function.
@@ -203,10 +205,13 @@ func (e *Edge) printOverview(out io.Writer, o *overview) error {
 	return o.print(out, e.Suggest)
 }
 
-// displayState returns the state shown to users. The API reports a paused function as Asleep or Draining.
-func displayState(state string, paused bool) string {
-	if paused && state == "Asleep" {
+// displayState returns the state shown to users. The API reports a paused or stopped function as Asleep or Draining.
+func displayState(state string, paused, stopped bool) string {
+	switch {
+	case state == "Asleep" && paused:
 		return "Paused"
+	case state == "Asleep" && stopped:
+		return "Stopped"
 	}
 	return state
 }

@@ -60,6 +60,7 @@ func (f *listedFunction) brief() Function {
 		NumberReady:     f.NumberReady,
 		NumberRequested: f.NumberRequested,
 		Paused:          f.Paused,
+		Stopped:         f.Stopped,
 		Trouble:         string(f.IssueKind),
 		TroubleText:     f.IssueText,
 	}
@@ -172,7 +173,8 @@ func (o *overview) functionRows() [][]string {
 			reason = truncate.Width(reason, maxProblemWidth)
 		}
 		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
-		row := []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason, cmp.Or(o.functionURL(f), "-")}
+		state := displayState(f.State, f.Paused, f.Stopped)
+		row := []string{f.Name, state, ready, f.Visibility, reason, cmp.Or(o.functionURL(f), "-")}
 		if hasPorts {
 			row = append(row, f.describePorts())
 		}

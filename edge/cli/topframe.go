@@ -104,7 +104,8 @@ func (frame topFrame) renderTable(visibleFunctions []statusview.FunctionRow, wid
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, frame.NowUnixMs), f.Reason)
 		reason = prefixWithFailedStart(reason, string(f.State), f.LastFailedStart)
 		rows = append(rows, []string{
-			truncate.Width(f.Name, max(width/3, len(rows[0][0]))), displayState(string(f.State), f.Paused),
+			truncate.Width(f.Name, max(width/3, len(rows[0][0]))),
+			displayState(string(f.State), f.Paused, f.Stopped),
 			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
 			formatNumberOrDash(f.CallsPerSecond), formatNumberOrDash(f.ErrorsPerSecond), formatNumberOrDash(f.InFlight),
 			formatNumberOrDash(f.PendingRequests + int64(f.QueuedCalls)),

@@ -226,7 +226,7 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 // annotations, and Obstacles are the reasons why no replica accepts calls.
 func DescribeFunction(f *replica.Function, viewer *access.Principal) FunctionRow {
 	record := f.DetailedRecord().For(viewer)
-	row := FunctionRow{Name: f.Name(), Reason: record.GetReason(), Paused: f.Paused()}
+	row := FunctionRow{Name: f.Name(), Reason: record.GetReason(), Paused: f.Paused(), Stopped: f.Stopped()}
 	row.ReasonCode = record.Code()
 	row.LastFailedStart = record.GetLastFailedStart().View()
 	row.Unreachable = record.GetUnreachable()

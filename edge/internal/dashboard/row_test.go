@@ -38,3 +38,14 @@ func TestSnapshotSaysWhyFunctionIsUnreachable(t *testing.T) {
 		t.Errorf("Unreachable = %q, want it is remote", got)
 	}
 }
+
+func TestOnlyTheStoppedFunctionItselfIsMarked(t *testing.T) {
+	t.Parallel()
+	collector := newCollector(
+		&wire.FunctionRecord{Name: "app", StoppedBy: "db"}, &wire.FunctionRecord{Name: "db", StoppedBy: "db"})
+	for _, row := range collector.Collect(time.Now()).Functions {
+		if want := row.Name == "db"; row.Stopped != want || row.State != "Asleep" {
+			t.Errorf("%s: Stopped = %t and State = %s, want %t and Asleep", row.Name, row.Stopped, row.State, want)
+		}
+	}
+}

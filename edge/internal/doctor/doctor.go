@@ -111,6 +111,8 @@ func (d *Doctor) Diagnose(ctx context.Context, program string) []health.Check {
 		switch {
 		case f.Paused():
 			in.Paused++
+		case f.Stopped():
+			in.Stopped++
 		case len(f.UsableReplicas()) > 0, f.Record().GetUnreachable() != "" && !f.StartHistory().ReadySince.IsZero():
 			in.Ready++
 		case f.Record().GetWanted() > 0:

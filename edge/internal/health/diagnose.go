@@ -81,7 +81,7 @@ type Installation struct {
 	// NonVoters are the members of the queue that have not been promoted to voters.
 	NonVoters []string
 	// The numbers of functions by state.
-	Ready, Starting, Asleep, Paused int
+	Ready, Starting, Asleep, Paused, Stopped int
 	// Ports are the edge ports of all functions.
 	Ports []FunctionPort
 	// AmbiguousNames are those of all functions' records, so a name may occur repeatedly.
@@ -225,6 +225,9 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 	check := Check{Summary: fmt.Sprintf("%d ready, %d starting, %d asleep", in.Ready, in.Starting, in.Asleep)}
 	if in.Paused > 0 {
 		check.Summary += fmt.Sprintf(", %d paused", in.Paused)
+	}
+	if in.Stopped > 0 {
+		check.Summary += fmt.Sprintf(", %d stopped", in.Stopped)
 	}
 	check.Issues = findWakeLoops(in)
 	check.Notes = slices.Concat(describeVanishedFunctions(in), describeScalerNotes(in),

@@ -10,6 +10,9 @@ import (
 // ErrStopped means that the container of the function, or of a dependency, was stopped by its user and stays so.
 var ErrStopped = errors.New("the function or a dependency was stopped manually")
 
+// Stopped reports whether the container of this function itself was stopped manually, and stays so.
+func (f *Function) Stopped() bool { return f.Record().GetStoppedBy() == f.name }
+
 // StoppedBy returns the function whose manual stop makes requests fail: this one or a dependency. It is empty if there
 // is none, if the stop may still be part of a restart, or if an operator has woken the stopped function since.
 func (f *Function) StoppedBy(now time.Time) string {

@@ -213,7 +213,7 @@ func TestExplainNamesTheMonitorThatKeepsASiteAwake(t *testing.T) {
 	h.expectOutput("ls", "app.photos")
 	h.awaitSleep(wiki)
 	h.awaitSleep(h.sites[1])
-	h.expectOutput("ls app.wiki", "Asleep")
+	h.expectOutput("ls app", "Asleep")
 	expectResponse("a visitor without a login", h.get("wiki.example.com", "/"), "401 Unauthorized")
 	expectResponse("a phone", visit("DAVx5/4.4"), "Site: wiki")
 
@@ -264,7 +264,7 @@ func TestExplainNamesTheMonitorThatKeepsASiteAwake(t *testing.T) {
 	}
 
 	h.compose("wiki", "stop")
-	h.expectOutput("ls app.wiki", "Stopped")
+	h.expectOutput("ls app", "Stopped")
 	h.expectOutput("explain app.wiki", "docker compose start")
 	h.compose("wiki", "start")
 	eventually(t, "the site is back", func() error {

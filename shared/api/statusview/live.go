@@ -18,6 +18,8 @@ type FunctionRow struct {
 	// Paused is true while an operator has forced the function to zero replicas. State is then Asleep or
 	// Draining.
 	Paused bool `json:"Paused,omitempty"`
+	// Stopped is true while the function's container is stopped by hand, so that no call starts it. State is then Asleep.
+	Stopped bool `json:"Stopped,omitempty"`
 	// IsIdle is true if the function is awake only because its idle timeout has not expired.
 	IsIdle bool `json:"Idle,omitempty"`
 	// IssueKind and IssueText describe the function's most severe health issue. They are empty if it is

@@ -27,6 +27,8 @@ type ListedFunction struct {
 	Reason string `json:"Reason"`           // explains the desired replica count; empty if hidden from the caller
 	Paused bool   `json:"Paused,omitempty"` // false if hidden from the caller
 
+	// Stopped is true while the function's container is stopped by hand. It is false if hidden from the caller.
+	Stopped bool `json:"Stopped,omitempty"`
 	// ReasonCode is the code of Reason.
 	ReasonCode function.ReasonCode `json:"ReasonCode,omitempty"`
 	// LastFailedStart is only for operators and internal callers.

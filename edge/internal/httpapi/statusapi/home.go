@@ -75,6 +75,7 @@ func homeEntry(caller *access.Principal, f *replica.Function) statusview.ListedF
 		row := dashboard.DescribeFunction(f, caller)
 		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
 		entry.ReasonCode = row.ReasonCode
+		entry.Stopped = row.Stopped
 	}
 	if caller.MayFor(access.SeeSettings, f) {
 		entry.LastFailedStart = f.DetailedRecord().For(caller).GetLastFailedStart().View()

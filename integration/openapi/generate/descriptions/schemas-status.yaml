@@ -81,6 +81,7 @@ schemas:
       LastFailedStart: &failedStart >-
         Present until a start succeeds or the function changes. Hidden from external callers.
       Paused: &paused True if an operator has paused the function.
+      Stopped: &stoppedByHand True if the function's container was stopped by hand, so that no call starts it.
       Trouble: &issueKind The kind of the function's most severe health issue.
       TroubleText: &issueText A description of that issue.
       Address: &address Where users reach the function.
@@ -168,6 +169,8 @@ schemas:
       ReasonCode: *reasonCode
       AwakeReason: What keeps the function awake although an operator has asked for zero replicas.
       LastFailedStart: *failedStart
+      LastWake: What woke the function last, as far as the leading scaler or an edge remembers.
+      LastCall: A call from the last second in which the function had calls. Non-waking requests are left out.
       AwaitsOpenCalls: True if open calls or connections delay a drain.
       Facts: The inputs to the decision.
       Origins: Where the values come from that a Kubernetes Namespace can set, if it sets any.
@@ -225,6 +228,19 @@ schemas:
   FunctionExplanation:
     go: struct { Explanation }
     text: The scaler's explanation, and what the edges know about the function's clients.
+  WakeActivity:
+    go: shared/api/statusview.Activity
+    text: Something that has woken a function or keeps it awake.
+    fields:
+      Kind: >-
+        `Request`, `WakeRequest`, `Connection`, `Event`, `AsyncCall`, `Operator`, `Schedule`, `Dependent`, `Trigger`,
+        `Minimum` or `Platform`. Later releases may add kinds.
+      AgoMs: The time since then, in milliseconds.
+      Text: The cause and its caller, in words.
+      Address: The caller's IP address, behind any trusted proxy.
+      Method: The method of the request.
+      Path: The path that the function receives, without the query. It is cut after 256 bytes.
+      UserAgent: The `User-Agent` of the request. It is cut after 256 bytes, and control characters are escaped.
   ConnectionHolder:
     go: shared/api/statusview.ConnectionHolder
     text: A client that holds connections to a function open.
@@ -620,6 +636,7 @@ schemas:
       State: "`Ready`, `Starting`, `Asleep`, `Draining`, `Crashing` or `Broken` (invalid annotations)."
       Why: Why the function is in this state.
       Paused: *paused
+      Stopped: *stoppedByHand
       LastFailedStart: *failedStart
       Idle: True if the function is awake only because its idle timeout has not expired.
       Trouble: *issueKind

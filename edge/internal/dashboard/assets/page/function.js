@@ -20,6 +20,10 @@ const minVisiblePx = 300; // how much of an expanded function must be in the vie
 
 const localizeTimes = (text) => text.replace(/\d{4}-\d\d-\d\dT[\d:.]+Z/g, formatTime);
 
+// renderActivity renders what has woken a function or keeps it awake. Its text quotes a caller.
+const renderActivity = (label, activity) => activity && html`
+  <p>${label}, ${formatDuration(0, Math.max(1000, activity.AgoMs))} ago: ${activity.Text}</p>`;
+
 // Summary says what state a function is in and why, and lists its problems and warnings.
 function Summary({ f, issue, now, explanation }) {
   const reason = [describeReason(f), describeNext(f, now)].filter(Boolean).join(", ");
@@ -48,6 +52,8 @@ function Summary({ f, issue, now, explanation }) {
         <strong class="problem">The last start failed (${failure.Cause})</strong>
         ${` ${formatDuration(Math.min(failure.At, now), now)} ago: ${failure.Detail}`}
       </p>`}
+    ${renderActivity("Last wake", explanation?.LastWake)}
+    ${renderActivity("Last call", explanation?.LastCall)}
     ${explanation?.RateLimit && html`<p>Rate limit: ${explanation.RateLimit}</p>`}
     ${shown.length > 0 && html`<ul class="warnings">${shown.map((text) => html`<li>${text}</li>`)}</ul>`}
   `;

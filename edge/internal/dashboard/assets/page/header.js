@@ -3,7 +3,7 @@
 import { html } from "./preact-htm.js";
 import { pluralize } from "./format.js";
 import { callIDPattern, callLink, callsLink, hashLink } from "./links.js";
-import { isAwake } from "./status.js";
+import { isAwake, stateOf } from "./status.js";
 
 const disconnected = "Disconnected from the edge.";
 
@@ -38,7 +38,9 @@ export function summarizeHealth({ live, system, functions, issues, lost }) {
   const awake = all.filter(isAwake).length;
   const paused = all.filter((f) => f.Paused && !isAwake(f));
   const backlog = paused.reduce((n, f) => n + (f.Queued ?? 0), 0);
-  const detail = `${pluralize(awake, "function")} awake, ${all.length - awake - paused.length} asleep` +
+  const stopped = all.filter((f) => stateOf(f) === "Stopped").length;
+  const detail = `${pluralize(awake, "function")} awake, ${all.length - awake - stopped - paused.length} asleep` +
+    (stopped ? `, ${stopped} stopped` : "") +
     (paused.length ? `, ${paused.length} paused` : "") +
     (backlog ? ` with ${pluralize(backlog, "queued call")}.` : ".");
   return { tone: "good", text: "No problems detected.", detail };

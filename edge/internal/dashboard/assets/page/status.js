@@ -12,7 +12,10 @@ export const phaseOf = (f) => (isCrashing(f) ? "Crashing" : f.State);
 export const needsAttention = (f) => Boolean(f.Trouble || f.Warning || f.LastFailedStart);
 export const rank = (f) => (f.Trouble ? -20 : needsAttention(f) ? -10 : 0) + stateOrder.indexOf(phaseOf(f));
 export const isAwake = (f) => f.State !== "Asleep" && f.State !== "Broken";
-export const stateOf = (f) => (f.Paused && f.State === "Asleep" ? "Paused" : phaseOf(f));
+export const stateOf = (f) => {
+  if (f.State !== "Asleep") return phaseOf(f);
+  return f.Paused ? "Paused" : f.Stopped ? "Stopped" : "Asleep";
+};
 
 // describeNext describes what the function will do if it gets no more calls.
 export function describeNext(f, now) {
