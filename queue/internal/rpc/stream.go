@@ -47,7 +47,7 @@ func (c edgeConn) Receive() (*wire.DeliverUp, error) {
 
 func (c edgeConn) Abort() { _ = c.Close() }
 
-// Deliver is serveDeliveryStream for edges of the previous release.
+// Deliver is serveDeliveryStream for edges of the previous release, and for those whose upgrade was refused.
 func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
 	controller, ok := ctx.Value(controllerKey{}).(*http.ResponseController)
 	if !ok {

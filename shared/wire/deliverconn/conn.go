@@ -34,8 +34,8 @@ const (
 	readBufferBytes = wire.MaxFrame + 4<<10
 )
 
-// ErrUnsupported means that the queue node runs a release that has only the Deliver RPC.
-var ErrUnsupported = errors.New("the queue node does not serve " + Path)
+// ErrRefused means that the upgrade got another response than 101, as from a node of the previous release.
+var ErrRefused = errors.New("the upgrade was refused")
 
 // Conn is one end of a stream. One goroutine may call Send and Flush while another calls Receive and HasBufferedInput.
 // Any may call Close.
@@ -83,10 +83,8 @@ func Open(conn net.Conn, host, token string, silenceTimeout time.Duration) (*Con
 	switch {
 	case err != nil:
 		return nil, err
-	case response.StatusCode == http.StatusNotFound:
-		return nil, ErrUnsupported
 	case response.StatusCode != http.StatusSwitchingProtocols:
-		return nil, fmt.Errorf("the queue node responded with %s", response.Status)
+		return nil, fmt.Errorf("%w with %s", ErrRefused, response.Status)
 	}
 	return c, nil
 }
