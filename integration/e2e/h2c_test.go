@@ -20,7 +20,7 @@ const h2cServer = `require("node:http2").createServer((request, response) => {
   if (request.url === "/acknowledged") response.writeHead(202).write("accepted");
   request.on("data", (chunk) => (size += chunk.length)).on("end", () => {
     console.log(request.method, request.url, size);
-    response.end(request.url === "/metrics" ? "load 1\n" : String(size));
+    response.end(request.url === "/metrics" ? "load 0\n" : String(size));
   });
 }).listen(process.argv[2], "127.0.0.1");
 `
