@@ -13,11 +13,16 @@ import (
 )
 
 // WatchHosts returns the host names that functions use or have used. It waits up to r.WaitMs for a change.
+// A leader that serves this only to edges gives a scaler ErrLeaderTooOld.
 func (c *Client) WatchHosts(ctx context.Context, r *wire.WatchHostsRequest) (*wire.WatchHostsResponse, error) {
-	return callLeader(ctx, c, "reading the reserved hosts", time.Duration(r.GetWaitMs())*time.Millisecond,
+	response, err := callLeader(ctx, c, "reading the reserved hosts", time.Duration(r.GetWaitMs())*time.Millisecond,
 		func(ctx context.Context, n *node) (*connect.Response[wire.WatchHostsResponse], error) {
 			return n.hosts.WatchHosts(ctx, connect.NewRequest(r))
 		})
+	if connect.CodeOf(err) == connect.CodePermissionDenied {
+		return nil, fmt.Errorf("%w: %w", ErrLeaderTooOld, err)
+	}
+	return response, err
 }
 
 // StaleHosts is like WatchHosts, but needs no leader: it returns the newest list that any node has.

@@ -650,7 +650,7 @@ sections:
 
   - title: Kubernetes Namespaces
     intro: |
-      On a Namespace, `IdleTimeout`, `Schedule`, `ReplicasMin`, `WakeGroup`, `WaitingPage` and `NoWakeUserAgents` are the defaults of its functions, and `Host` replaces their host names. See [Preview environments](../guides/preview-environments.md).
+      On a Namespace, `IdleTimeout`, `Schedule`, `ReplicasMin`, `WakeGroup`, `WaitingPage`, `NoWakeUserAgents` and `WakeOnDeploy` are the defaults of its functions, and `Host` replaces their host names. See [Preview environments](../guides/preview-environments.md).
     forOtherObjects: true
     entries:
       - name: SlimFaas/Preview

@@ -32,6 +32,7 @@ func TestPreviews(t *testing.T) {
 	awaitPreviewResponse(t, "GET /function/api.production/", "", 200, "Hello")
 
 	t.Run("the page", func(t *testing.T) { followPreviewsPage(t, p, ingressPort) })
+	t.Run("reserved host", testPreviewGetsNoReservedHost)
 	t.Run("late address", testLateAddress)
 	t.Run("recreated", testRecreatedNamespaces)
 	t.Run("without the permission", testPreviewsWithoutPermission)
@@ -51,7 +52,7 @@ func followPreviewsPage(t *testing.T, p *docPage, ingressPort string) {
 	}
 	p.runCommand(t, "kubectl apply -f namespace.yaml")
 	p.runCommand(t, "kubectl apply -n pr-7 -f app.yaml")
-	const visit = "curl http://web-pr-7.preview.example.com/hello/preview"
+	const visit = "curl http://shop-pr-7.preview.example.com/hello/preview"
 	awaitReplicas := func(want string) {
 		t.Helper()
 		eventually(t, time.Minute, "web and api have the replicas "+want, func() error {
@@ -66,7 +67,7 @@ func followPreviewsPage(t *testing.T, p *docPage, ingressPort string) {
 	awaitReplicas("0 0")
 	p.waitForOutput(t, visit, "Hello preview")
 	awaitReplicas("1 1")
-	for _, host := range []string{"api-pr-7", "web-pr-8"} {
+	for _, host := range []string{"api-pr-7", "shop-pr-8"} {
 		for _, path := range []string{"/", "/function/api.production/", "/status-functions"} {
 			status, body := requestByHost(t, "http://127.0.0.1:"+ingressPort+path, host+".preview.example.com")
 			if status != 404 || !strings.Contains(body, "urn:slimfaas") {
@@ -75,6 +76,8 @@ func followPreviewsPage(t *testing.T, p *docPage, ingressPort string) {
 		}
 	}
 	awaitPreviewResponse(t, "GET /hosts", "", 200, `{"Host":"shop.example.com","Function":"web.production"`)
+
+	awaitEventOnWeb(t, "pr-7", "Serves shop-pr-7.preview.example.com")
 
 	listPods := []string{"get", "pods", "-n", "pr-7", "--field-selector=status.phase=Running", "-l", "app=web", "-o", "name"}
 	p.runCommand(t, "kubectl annotate namespace pr-7 --overwrite SlimFaas/IdleTimeout=5m")
@@ -105,6 +108,34 @@ func followPreviewsPage(t *testing.T, p *docPage, ingressPort string) {
 	t.Log(p.runCommand(t, "slimfaas -n slimfaas-system namespaces rm old-staging"))
 	awaitErased(t, "old-staging")
 	p.checkAllCovered(t)
+}
+
+// awaitEventOnWeb waits until kubectl describes the Deployment web with a text.
+func awaitEventOnWeb(t *testing.T, namespace, want string) {
+	t.Helper()
+	eventually(t, time.Minute, "web in "+namespace+" has the Event "+want, func() error {
+		if out := kubectl(t, "describe", "deployment", "web", "-n", namespace); !strings.Contains(out, want) {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+func testPreviewGetsNoReservedHost(t *testing.T) {
+	app := strings.ReplaceAll(previewApp, "shop.example.com", "wiki.example.com")
+	applyJobsIn(t, "wiki", namespaceManifest("wiki", "")+app)
+	awaitPreviewResponse(t, "GET /hosts", "", 200, `{"Host":"wiki.example.com","Function":"web.wiki"`)
+	applyJobsIn(t, "pr-3", namespaceManifest("pr-3", `SlimFaas/Preview: "true"`)+app)
+	awaitEventOnWeb(t, "pr-3", "it belongs to web.wiki")
+	kubectl(t, "delete", "deployment", "web", "-n", "wiki")
+	awaitEventOnWeb(t, "pr-3", "wiki.example.com is reserved for web.wiki")
+	runPreviewCommand(t, "hosts", "release", "wiki.example.com")
+	awaitEventOnWeb(t, "pr-3", "Serves wiki.example.com")
+
+	applyJobsIn(t, "pr-4", namespaceManifest("pr-4", `SlimFaas/Preview: "true"`)+app)
+	kubectl(t, "delete", "namespace", "pr-3")
+	awaitEventOnWeb(t, "pr-4", "Serves wiki.example.com") // a preview's name is free for the next one
+	kubectl(t, "delete", "namespace", "pr-4", "wiki")
 }
 
 func testRecreatedNamespaces(t *testing.T) {

@@ -29,6 +29,9 @@ func declarationOf(e *functiontable.Entry) declaration {
 		ignoredHosts: record.GetIgnoredHosts(),
 		isIncomplete: e.Err != nil || len(record.GetProblems()) > 0,
 	}
+	if record.GetInPreview() {
+		d.source = previewSourcePrefix + d.source
+	}
 	for _, entry := range e.Spec.HostEntries() {
 		d.hosts = append(d.hosts, entry.Host)
 	}

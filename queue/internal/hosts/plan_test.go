@@ -2,12 +2,16 @@ package hosts
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/functiontable"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 type functions = map[string]declaration
@@ -72,5 +76,30 @@ func TestOnlyTheLatestVanishedHostsAreKept(t *testing.T) {
 		functions{"live": live, "many": many}, functions{"live": live})
 	if len(got) != 10_001 || slices.ContainsFunc(got, func(r Reservation) bool { return r.Function == "first" }) {
 		t.Errorf("%d hosts remain, the last being %v", len(got), got[len(got)-1])
+	}
+}
+
+func TestScalersGetTheOwnersOutsideThePreviews(t *testing.T) {
+	declareIn := func(inPreview bool, host string) declaration {
+		return declarationOf(&functiontable.Entry{
+			Record: &wire.FunctionRecord{InPreview: inPreview},
+			Spec:   &function.Specification{Hosts: []string{host}},
+		})
+	}
+	m := fsm.New()
+	for _, state := range []functions{
+		{"web.prod": declareIn(false, "shop.test"), "web.pr-1": declareIn(false, "demo.test")},
+		{"web.prod": declareIn(false, "shop.test"), "web.pr-1": declareIn(true, "demo.test")},
+		nil,
+	} {
+		m.Apply(m.AppliedIndex()+1, raftcmd.Batch{Commands: plan(List(m), state)})
+	}
+	owners := ListForWatch(m, &wire.WatchHostsRequest{OutsidePreviews: true}).GetOwners()
+	if want := map[string]string{"shop.test": "web.prod"}; !maps.Equal(owners, want) {
+		t.Errorf("owners = %v, want %v", owners, want)
+	}
+	hosts := ListForWatch(m, &wire.WatchHostsRequest{}).GetHosts()
+	if want := []string{"demo.test", "shop.test"}; !slices.Equal(hosts, want) {
+		t.Errorf("hosts for edges = %q, want %q", hosts, want)
 	}
 }

@@ -21,7 +21,11 @@ type Reservation struct {
 	vanishOrder int32
 }
 
-const ignoredSource = "ignored"
+const (
+	ignoredSource = "ignored"
+	// previewSourcePrefix starts the source of a function in a preview, which is thus known as one after its deletion.
+	previewSourcePrefix = "preview-"
+)
 
 // State says why a host is reserved.
 type State string

@@ -118,18 +118,25 @@ func IsChange(c *fsm.Change) bool {
 	return c.Topic == fsm.TopicOverride && strings.HasPrefix(c.Override.Function, fsm.HostOverridePrefix)
 }
 
-// ListForEdges returns all reserved hosts, unless their revision is the known one. It includes the claimed hosts, so
-// that an edge need not hear from the queue when a function vanishes.
-func ListForEdges(m *fsm.Machine, knownRevision uint64) *wire.WatchHostsResponse {
-	response := &wire.WatchHostsResponse{AppliedIndex: m.AppliedIndex()}
+// ListForWatch returns the reserved hosts that a request asks for, unless their revision is the known one. It includes
+// the claimed hosts, so that nobody needs to hear from the queue when a function vanishes.
+func ListForWatch(m *fsm.Machine, request *wire.WatchHostsRequest) *wire.WatchHostsResponse {
+	response := &wire.WatchHostsResponse{AppliedIndex: m.AppliedIndex(), Owners: map[string]string{}}
 	hash := fnv.New64a()
 	for _, r := range List(m) {
-		response.Hosts = append(response.Hosts, r.Host)
-		_, _ = hash.Write([]byte(r.Host + " ")) // a hash never fails
+		switch {
+		case !request.GetOutsidePreviews():
+			response.Hosts = append(response.Hosts, r.Host)
+			_, _ = hash.Write([]byte(r.Host + " ")) // a hash never fails
+		case !strings.HasPrefix(r.source, previewSourcePrefix):
+			response.Owners[r.Host] = r.Function
+			_, _ = hash.Write([]byte(r.Host + " " + r.Function + " "))
+		}
 	}
 	response.Revision = hash.Sum64()
-	if response.GetRevision() == knownRevision {
+	if response.GetRevision() == request.GetKnown() {
 		response.Hosts = nil
+		response.Owners = nil
 	}
 	return response
 }

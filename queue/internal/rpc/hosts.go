@@ -11,12 +11,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// WatchHosts is a long poll that returns the reserved host names to an edge.
+// WatchHosts is a long poll that returns the reserved host names to an edge or a scaler.
 func (s *Server) WatchHosts(
 	ctx context.Context, r *connect.Request[wire.WatchHostsRequest],
 ) (*connect.Response[wire.WatchHostsResponse], error) {
 	var list *wire.WatchHostsResponse
-	read := func(m *fsm.Machine) { list = hosts.ListForEdges(m, r.Msg.GetKnown()) }
+	read := func(m *fsm.Machine) { list = hosts.ListForWatch(m, r.Msg) }
 	if r.Msg.GetAllowStale() {
 		s.config.Node.View(read)
 		return connect.NewResponse(list), nil

@@ -113,7 +113,7 @@ var rolesByProcedure = map[string][]string{
 	wireconnect.JobServiceListSchedulesProcedure: {RoleEdge},
 	wireconnect.JobServiceWorkProcedure:          {RoleScaler},
 
-	wireconnect.HostServiceWatchHostsProcedure:      {RoleEdge},
+	wireconnect.HostServiceWatchHostsProcedure:      {RoleEdge, RoleScaler},
 	wireconnect.WorkerServiceChangeWorkersProcedure: {RoleEdge},
 	wireconnect.WorkerServiceEndWorkerCallProcedure: {RoleEdge},
 

@@ -314,6 +314,7 @@ func (a *App) Run(ctx context.Context) error {
 	startTask("operator wakes", a.endUserStops)
 	startTask("worker watch", a.watchWorkers)
 	startTask("pause watch", a.watchPauses)
+	startTask("host watch", a.watchReservedHosts)
 	startTask("Service routing", a.routeServices)
 	startTask("job watch", a.jobs.Watch)
 	for range explainWorkerCount {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -25,6 +26,9 @@ func (t *leaderTerm) updateRecordsWithoutWorkload(
 		}
 		records = append(records, t.Publisher.SetDeletedFunctions(now, t.lastWorkloads, workloads)...)
 		t.lastWorkloads = workloads
+		if reporter, ok := t.Orchestrator.(orchestrator.HostReporter); ok {
+			reporter.ReportHosts(workloads.HostReports())
+		}
 		for name := range t.states {
 			if workloads.Functions[name] == nil {
 				names = append(names, name)

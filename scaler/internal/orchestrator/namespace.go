@@ -31,3 +31,15 @@ type NamespaceLister interface {
 	// ListNamespaces returns all Namespaces that existed at some time during the call, by name, or an error.
 	ListNamespaces(ctx context.Context) (map[string]*Namespace, error)
 }
+
+// HostReport says what has become of a function's SlimFaas/Host.
+type HostReport struct {
+	Served string // the entries that reach it
+	Lost   string // why the others do not
+}
+
+// A HostReporter is an Orchestrator that shows a function's host names on its workload.
+type HostReporter interface {
+	// ReportHosts takes the leader's reports on all functions with host names, by Workload.Key. It does not block.
+	ReportHosts(byKey map[string]HostReport)
+}

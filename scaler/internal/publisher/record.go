@@ -42,6 +42,7 @@ func BuildRecord(
 		Project:               f.Project,
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
+		InPreview:             f.IsInPreview(),
 		Unreachable:           f.WhyUnreachable(),
 		MissingPath:           f.MissingPath,
 		NamespacePods:         BuildIdentity(f.NamespacePods),

@@ -32,7 +32,7 @@ func TestFunctionsThatShareAHostAreInOneNamespace(t *testing.T) {
 		"web":   newHostClaimant("web", "shop", 4, "shop.example.com", "shop.example.com/api"),
 		"other": newHostClaimant("other", "other", 1, "shop.example.com/api/v2", "bank.example.com/login"),
 	}
-	owners := rules.assignHosts(functions, map[string]string{"shop.example.com/api": "api"})
+	owners := rules.assignHosts(functions, map[string]string{"shop.example.com/api": "api"}, nil)
 	if want := map[string]string{"shop.example.com/api": "api", "shop.example.com": "web"}; !maps.Equal(owners, want) {
 		t.Errorf("owners are %v, want %v", owners, want)
 	}
@@ -56,7 +56,7 @@ func TestHostAssignmentProperties(t *testing.T) {
 			slices.DeleteFunc(slices.Clone(claims), func(string) bool { return random.IntN(4) > 0 })...)
 		functions := maps.Clone(declared)
 		previous := owners
-		owners = HostRules{}.assignHosts(functions, previous)
+		owners = HostRules{}.assignHosts(functions, previous, nil)
 		for claim, owner := range previous {
 			isClaim := func(entry function.HostPath) bool { return entry.String() == claim }
 			if slices.ContainsFunc(declared[owner].Spec.HostEntries(), isClaim) && owners[claim] != owner {

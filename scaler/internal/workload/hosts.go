@@ -3,11 +3,14 @@ package workload
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // HostRules restricts which namespaces may use which host names (SlimFaas/Host). With the zero value, each
@@ -65,9 +68,9 @@ func (r HostRules) refusalReason(namespace, host string) string {
 //
 // previousOwners and the result map entries (host names, with or without a path) to the functions that own them.
 // An owner keeps its entry, since otherwise any older function could take it. A free entry goes to the oldest
-// function that claims it. Previews come after all other functions, even as owners.
+// function that claims it. Previews come after all other functions, even as owners, and after reservations.
 func (r HostRules) assignHosts(
-	functions map[string]*Function, previousOwners map[string]string,
+	functions map[string]*Function, previousOwners map[string]string, reserved reservedHosts,
 ) (owners map[string]string) {
 	claimants := oldestFirst(functions, func(f *Function) bool { return len(f.Spec.Hosts)+len(f.Spec.HostPaths) > 0 })
 	owners = map[string]string{}
@@ -84,6 +87,9 @@ func (r HostRules) assignHosts(
 		if namespace, isUsed := namespaceByHost[host]; isUsed && namespace != f.Namespace {
 			return "the namespace " + namespace + " uses " + host + ", and functions that share a host must be in one namespace"
 		}
+		if reason := reserved.refusalReason(f, host, previousOwners[entry.String()] == f.Name); reason != "" {
+			return reason
+		}
 		owners[entry.String()], namespaceByHost[host] = f.Name, f.Namespace
 		return ""
 	}
@@ -91,7 +97,7 @@ func (r HostRules) assignHosts(
 	for _, turn := range []struct{ isPreview, onlyOwners bool }{{false, true}, {false, false}, {true, true}} {
 		for _, f := range claimants {
 			for _, entry := range f.Spec.HostEntries() {
-				if f.isInPreview() == turn.isPreview && (!turn.onlyOwners || previousOwners[entry.String()] == f.Name) {
+				if f.IsInPreview() == turn.isPreview && (!turn.onlyOwners || previousOwners[entry.String()] == f.Name) {
 					tryAssign(f, entry)
 				}
 			}
@@ -115,14 +121,67 @@ func (r HostRules) assignHosts(
 		updated, spec := *f, *f.Spec
 		spec.SetHostEntries(keptEntries)
 		updated.Spec, updated.Warnings = &spec, append(slices.Clone(f.Warnings), warnings...)
+		updated.LostHosts = warnings
 		functions[f.Name] = &updated
 	}
 	return owners
 }
 
+// reservedHosts maps the names and wildcards that functions outside the previews use, or used when they vanished, to
+// those functions. It is nil until it has been read from the queue.
+type reservedHosts map[string]string
+
+// SetReservedHosts takes the host names that were reserved outside the previews, with their functions.
+func (s *Set) SetReservedHosts(owners map[string]string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reservedHosts = reservedHosts{}
+	maps.Copy(s.reservedHosts, owners)
+	s.invalidateSnapshot()
+}
+
+// refusalReason returns why a preview's function may not use a name or wildcard, or "". A name under a reserved
+// wildcard is allowed, because the previews' domain often is one.
+func (r reservedHosts) refusalReason(f *Function, host string, isOwner bool) string {
+	switch {
+	case !f.IsInPreview():
+		return ""
+	case r == nil && !isOwner:
+		return "the scaler has yet to read the reserved host names from the queue"
+	}
+	names := []string{host}
+	if strings.HasPrefix(host, "*") {
+		names = slices.Sorted(maps.Keys(r))
+	}
+	for _, name := range names {
+		owner, isReserved := r[name]
+		isCovered := name == host || function.WildcardMatchesHost(host, name)
+		if isReserved && isCovered && !strings.HasSuffix(owner, "."+f.Namespace) {
+			return name + " is reserved for " + owner + ", which is no preview; if it will not return, run " +
+				wire.Suggester{}.Command("hosts", "release", name)
+		}
+	}
+	return ""
+}
+
+// HostReports returns the host names of the functions that have some, or have lost some, by the key of their workload.
+func (v *Snapshot) HostReports() map[string]orchestrator.HostReport {
+	reports := map[string]orchestrator.HostReport{}
+	for _, f := range v.Functions {
+		var served []string
+		for _, entry := range f.Spec.HostEntries() {
+			served = append(served, entry.String())
+		}
+		if len(served)+len(f.LostHosts) > 0 {
+			reports[f.Key] = orchestrator.HostReport{Served: strings.Join(served, ", "), Lost: strings.Join(f.LostHosts, "; ")}
+		}
+	}
+	return reports
+}
+
 // whyItOwns ends the sentence that tells a claimant who has a host name or port.
 func whyItOwns(owner, claimant *Function) string {
-	if claimant.isInPreview() && !owner.isInPreview() {
+	if claimant.IsInPreview() && !owner.IsInPreview() {
 		return ", which is no preview"
 	}
 	return ", which had it first"

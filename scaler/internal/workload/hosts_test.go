@@ -65,7 +65,7 @@ func TestHostNameHasOneOwner(t *testing.T) {
 		"thief": newFunction("thief", "team-c", 2*time.Hour, "shop.example.com"),
 		"shop":  newFunction("shop", "team-b", time.Second, "shop.example.com"),
 	}
-	owners := rules.assignHosts(functions, nil)
+	owners := rules.assignHosts(functions, nil, nil)
 	for name, want := range map[string]string{
 		"older": "free.example.org", "newer": "other.example.org", "thief": "", "shop": "shop.example.com",
 	} {
@@ -91,7 +91,7 @@ func TestHostNameHasOneOwner(t *testing.T) {
 			"shop":  newFunction("shop", "team-b", time.Second, "shop.example.com"),
 		}
 		owners["free.example.org"] = c.previousOwner
-		if got := rules.assignHosts(functions, owners)["free.example.org"]; got != c.want ||
+		if got := rules.assignHosts(functions, owners, nil)["free.example.org"]; got != c.want ||
 			len(functions[c.want].Warnings) > 0 {
 			t.Errorf("%s: %s has the name, want %s", c.name, got, c.want)
 		}

@@ -104,7 +104,8 @@ func (f *Function) ownAnnotations() map[string]string {
 	return f.namespaceSettings.WithHosts(f.ObjectName, f.Namespace, f.Annotations)
 }
 
-func (f *Function) isInPreview() bool {
+// IsInPreview reports whether the function's Kubernetes Namespace is a preview.
+func (f *Function) IsInPreview() bool {
 	return f.namespaceSettings != nil && f.namespaceSettings.IsPreview
 }
 

@@ -25,6 +25,7 @@ func setWithNamespaces(namespaces ...*orchestrator.Namespace) *Set {
 		byName[n.Name] = n
 	}
 	s.ResetNamespaces(byName, true)
+	s.SetReservedHosts(nil)
 	return s
 }
 
@@ -74,6 +75,49 @@ func TestPreviewLosesEveryContestedHostAndPort(t *testing.T) {
 	f := functions["web.pr-1"]
 	if len(f.Spec.Hosts)+len(f.Ports) > 0 || !strings.Contains(f.Warnings[0], "web.prod, which is no preview") {
 		t.Errorf("the preview has %q, %v and the warnings %q, want only warnings", f.Spec.Hosts, f.Ports, f.Warnings)
+	}
+}
+
+func TestPreviewGetsNoHostThatIsReservedElsewhere(t *testing.T) {
+	reserved := map[string]string{"shop.a.test": "web.prod", "*.b.test": "web.prod", "own.c.test": "old.pr-1"}
+	for _, c := range []struct {
+		namespace, host string
+		wantServed      bool
+	}{
+		{"pr-1", "shop.a.test", false},
+		{"pr-1", "shop.a.test/api", false},
+		{"pr-1", "*.a.test", false},
+		{"pr-1", "*.b.test", false},
+		{"pr-1", "pr-1.b.test", true},
+		{"pr-1", "own.c.test", true},
+		{"pr-1", "*.d.test", true},
+		{"staging", "shop.a.test", true},
+	} {
+		s := setWithNamespaces(annotatedNamespace("pr-1", "1", previewAnnotation), annotatedNamespace("staging", "2", nil))
+		w := webIn(c.namespace, 1)
+		w.Annotations[function.AnnotationHost] = c.host
+		s.WorkloadChanged(w)
+		s.SetReservedHosts(reserved)
+		got := s.Snapshot().HostReports()[w.Key]
+		if (got.Served == c.host) != c.wantServed || strings.Contains(got.Lost, "reserved for web.prod") == c.wantServed {
+			t.Errorf("%s in %s: got %+v, want it served: %t", c.host, c.namespace, got, c.wantServed)
+		}
+		s.SetReservedHosts(nil)
+		if got := s.Snapshot().HostReports()[w.Key]; got != (orchestrator.HostReport{Served: c.host}) {
+			t.Errorf("%s in %s after the release: got %+v, want it served", c.host, c.namespace, got)
+		}
+	}
+}
+
+func TestPreviewOnlyKeepsItsHostsUntilReservationsAreRead(t *testing.T) {
+	s := setWithNamespaces(annotatedNamespace("pr-1", "1", previewAnnotation))
+	s.reservedHosts = nil
+	w := webIn("pr-1", 1)
+	w.Annotations[function.AnnotationHost] = "old.test,new.test"
+	s.WorkloadChanged(w)
+	s.InheritHosts(map[string]string{"old.test": w.Name})
+	if got := s.Snapshot().HostReports()[w.Key].Served; got != "old.test" {
+		t.Errorf("served hosts = %q, want old.test", got)
 	}
 }
 

@@ -70,8 +70,8 @@ func assignPorts(
 
 // takesPortFrom reports whether f takes precedence over an older function that claims the same port.
 func (f *Function) takesPortFrom(older *Function, previousOwner string) bool {
-	if f.isInPreview() != older.isInPreview() {
-		return older.isInPreview()
+	if f.IsInPreview() != older.IsInPreview() {
+		return older.IsInPreview()
 	}
 	return f.Name == previousOwner
 }

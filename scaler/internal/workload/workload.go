@@ -23,6 +23,8 @@ type Function struct {
 	Spec         *function.Specification // never nil; with ConfigErrors it holds what could be read
 	ConfigErrors []string                // from its annotations and from the orchestrator
 	Warnings     []string                // of its annotations
+	// LostHosts are those of Warnings that say why it does not get a host name.
+	LostHosts []string
 	// Ports are the edge ports that it has been granted.
 	Ports []Port
 	// FirstSeenAt is when this scaler first saw it.
@@ -153,10 +155,11 @@ type Set struct {
 	snapshot                  *Snapshot // nil if it must be rebuilt
 	// hostOwners maps each entry of SlimFaas/Host to its function, and portOwners each edge port, as of the last
 	// Snapshot.
-	hostOwners  map[string]string
-	portOwners  map[int]string
-	vacantHosts []string
-	watchers    []notify.Signal
+	hostOwners    map[string]string
+	portOwners    map[int]string
+	vacantHosts   []string
+	reservedHosts reservedHosts
+	watchers      []notify.Signal
 	// formerReplicas identifies the replicas of deleted workloads whose annotations are not known.
 	formerReplicas map[replicaAddress]function.Trust
 
@@ -266,7 +269,7 @@ func (s *Set) buildSnapshot() *Snapshot {
 	s.addWorkerFunctions(snapshot.Functions)
 	snapshot.qualifyDependencies()
 	snapshot.checkGroups()
-	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
+	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners, s.reservedHosts)
 	warnAboutUnusedAllowLists(snapshot.Functions, len(s.ServicePorts) > 0)
 	s.portOwners = assignPorts(snapshot.Functions, s.portOwners, s.ServicePorts)
 	return snapshot

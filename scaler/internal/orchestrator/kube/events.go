@@ -17,6 +17,8 @@ const (
 	reasonInvalidAnnotations = "InvalidAnnotations"
 	reasonFailedStart        = "FailedStart"
 	reasonServiceClosed      = "ServiceClosed"
+	reasonHostAssigned       = "HostAssigned"
+	reasonHostLost           = "HostLost"
 )
 
 // reference returns o as the subject of an Event.

@@ -57,6 +57,9 @@ func causeOfStuck(status *corev1.ContainerStatus) (cause function.Cause, crashCo
 	return function.CauseCannotRun, 0
 }
 
+const missingPortReason = "no port is declared: create a Service for it, add ports: [{containerPort: " +
+	`8080}] to its container, or set SlimFaas/Port: "8080"`
+
 // flagMissingPort marks replicas without a known port as Pending, and explains how to declare one.
 func flagMissingPort(replicas []orchestrator.Replica) {
 	for i := range replicas {
@@ -64,8 +67,7 @@ func flagMissingPort(replicas []orchestrator.Replica) {
 			r.Phase = orchestrator.Pending
 			r.Cause = function.CausePortClosed
 			r.CrashCount = 0
-			r.NotReadyReason = "no port is declared: create a Service for it, add ports: [{containerPort: " +
-				`8080}] to its container, or set SlimFaas/Port: "8080"`
+			r.NotReadyReason = missingPortReason
 		}
 	}
 }

@@ -15,11 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// problemReporter records warning Events while this scaler leads. It is not safe for concurrent use: it compares
-// successive states of the clusterCache, and is called with that cache's lock held.
+// problemReporter records the Events of problems and host names while this scaler leads. It is not safe for concurrent
+// use: it compares successive states of the clusterCache, and is called with that cache's lock held.
 type problemReporter struct {
 	events    *events.Recorder
-	lastCheck map[workloadRef]problemCheckState // nil unless this scaler leads
+	lastCheck map[workloadRef]problemCheckState  // nil unless this scaler leads
+	hosts     map[string]orchestrator.HostReport // by workloadRef.key
 }
 
 // setLeading starts or stops the reports.
@@ -27,7 +28,26 @@ func (p *problemReporter) setLeading(leading bool) {
 	p.lastCheck = nil
 	if leading {
 		p.lastCheck = map[workloadRef]problemCheckState{}
+	} else {
+		p.hosts = nil
 	}
+}
+
+// ReportHosts implements orchestrator.HostReporter.
+func (d *Driver) ReportHosts(byKey map[string]orchestrator.HostReport) {
+	d.view.withLatest(func(cluster *clusterCache) {
+		p := &d.view.problems
+		before := p.hosts
+		if maps.Equal(before, byKey) {
+			return
+		}
+		p.hosts = byKey
+		for r := range cluster.workloads {
+			if key := r.key(); before[key] != byKey[key] {
+				p.reportWorkload(cluster, r)
+			}
+		}
+	})
 }
 
 // reportAll records the Events of all current problems again.
@@ -48,6 +68,7 @@ type problemCheckState struct {
 	annotations    map[string]string
 	startFailure   string
 	closedServices string
+	hosts          orchestrator.HostReport
 }
 
 // reportWorkload records warning Events for a workload's new problems, if this scaler is the leader.
@@ -64,8 +85,9 @@ func (p *problemReporter) reportWorkload(cluster *clusterCache, r workloadRef) {
 	if lastCheck.uid != o.uid {
 		lastCheck = problemCheckState{}
 	}
-	if !maps.Equal(lastCheck.annotations, o.annotations) {
-		annotations := new(function.Namespace).WithHosts(r.name, r.namespace, o.annotations)
+	namespace := cmp.Or(cluster.namespaces[r.namespace], &orchestrator.Namespace{})
+	annotations := namespace.Settings.WithHosts(r.name, r.namespace, o.annotations)
+	if !maps.Equal(lastCheck.annotations, annotations) {
 		if problems := annotationProblems(cluster.functionName(r), annotations); problems != "" {
 			p.events.Record(o.reference(), corev1.EventTypeWarning, reasonInvalidAnnotations, problems)
 		}
@@ -78,9 +100,19 @@ func (p *problemReporter) reportWorkload(cluster *clusterCache, r workloadRef) {
 	if closed != "" && closed != lastCheck.closedServices {
 		p.events.Record(o.reference(), corev1.EventTypeWarning, reasonServiceClosed, closed)
 	}
+	hosts := p.hosts[r.key()]
+	if hosts.Lost != "" && hosts.Lost != lastCheck.hosts.Lost {
+		p.events.Record(o.reference(), corev1.EventTypeWarning, reasonHostLost, hosts.Lost)
+	}
+	// A name that is served as it was declared needs no Event, unless an earlier one says otherwise.
+	isNews := annotations[function.AnnotationHost] != o.annotations[function.AnnotationHost] || lastCheck.hosts.Lost != ""
+	if hosts.Served != "" && hosts.Served != lastCheck.hosts.Served && isNews {
+		p.events.Record(o.reference(), corev1.EventTypeNormal, reasonHostAssigned, "Serves "+hosts.Served)
+	}
 	p.lastCheck[r] = problemCheckState{
 		uid:            o.uid,
-		annotations:    o.annotations,
+		annotations:    annotations,
+		hosts:          hosts,
 		startFailure:   failure,
 		closedServices: closed,
 	}
@@ -96,7 +128,7 @@ func annotationProblems(name string, annotations map[string]string) string {
 	return strings.Join(slices.Concat(problems.Strings(), function.Warnings(name, annotations)), "; ")
 }
 
-// startFailure returns why a pod of a function cannot be created, scheduled or run, or "" if nothing is known.
+// startFailure returns why a pod of a function cannot be created, scheduled, run or called, or "".
 func (cluster *clusterCache) startFailure(o *workloadObject) string {
 	if o.replicas == 0 || !function.IsFunction(o.annotations) {
 		return ""
@@ -104,12 +136,15 @@ func (cluster *clusterCache) startFailure(o *workloadObject) string {
 	if createError := cmp.Or(o.podCreateError, cluster.podCreateErrors[o.workloadRef]); createError != "" {
 		return createError
 	}
-	pods := cluster.podsByOwner[o.workloadRef]
+	pods, hints := cluster.podsByOwner[o.workloadRef], cluster.portHintsFor(o)
 	for _, name := range slices.Sorted(maps.Keys(pods)) {
 		pod := pods[name].pod
 		phase, detail, unschedulable := podPhase(pod, nil, false)
 		if phase == orchestrator.Pending && (unschedulable || podinfo.StuckReason(pod) != "") {
 			return "Pod " + name + ": " + detail
+		}
+		if phase != orchestrator.TerminatingOrFailed && hints.chooseTarget(pod).port == 0 {
+			return missingPortReason
 		}
 	}
 	return ""

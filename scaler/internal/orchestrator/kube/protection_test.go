@@ -161,6 +161,49 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		d.view.publishWorkloads(d.view.cluster.putPod(pod))
 	}
 	expectEvents("without its image", reasonFailedStart)
+	pod := podtest.New()
+	pod.Spec.Containers = []corev1.Container{{Name: "app"}}
+	d.view.publishWorkloads(d.view.cluster.putPod(pod))
+	if got := takeEventMessages(d); got != missingPortReason {
+		t.Errorf("without a port: events %q, want %q", got, missingPortReason)
+	}
+}
+
+func takeEventMessages(d *Driver) string {
+	var messages []string
+	for len(d.events.Pending()) > 0 {
+		messages = append(messages, (<-d.events.Pending()).Message)
+	}
+	return strings.Join(messages, " | ")
+}
+
+func TestHostNamesAreReportedAsEvents(t *testing.T) {
+	t.Parallel()
+	d := offlineDriver()
+	d.view.setLeading(true)
+	for _, step := range []struct {
+		declared string
+		report   orchestrator.HostReport
+		want     string
+	}{
+		{"shop.test", orchestrator.HostReport{Served: "shop.test"}, ""},
+		{"shop.test", orchestrator.HostReport{Lost: "it is taken"}, "it is taken"},
+		{"shop.test", orchestrator.HostReport{Lost: "it is taken"}, ""},
+		{"shop.test", orchestrator.HostReport{Served: "shop.test"}, "Serves shop.test"},
+		{"{name}.test", orchestrator.HostReport{Served: "web.test"}, "Serves web.test"},
+		{"{name}.test", orchestrator.HostReport{Served: "web.test"}, ""},
+	} {
+		o := testDeployment("web", 1, 1, map[string]string{"SlimFaas/Host": step.declared})
+		d.view.cacheAndPublish(o)
+		d.ReportHosts(map[string]orchestrator.HostReport{o.key(): step.report})
+		if got := takeEventMessages(d); got != step.want {
+			t.Errorf("%s with %+v: events %q, want %q", step.declared, step.report, got, step.want)
+		}
+	}
+	d.view.repeatWarnings()
+	if got := takeEventReasons(d); got != reasonHostAssigned {
+		t.Errorf("events before the earlier ones expire = %q, want %q", got, reasonHostAssigned)
+	}
 }
 
 func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
