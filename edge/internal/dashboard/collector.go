@@ -280,7 +280,7 @@ func DescribeFunction(f *replica.Function, viewer *access.Principal) FunctionRow
 // predictSleepTime returns when the function will scale to zero if it gets no more calls, or the zero time if
 // that is unknown.
 func predictSleepTime(f *replica.Function, lastActiveAt, now time.Time) time.Time {
-	if lastActiveAt.IsZero() || f.Spec().ReplicasMin > 0 {
+	if lastActiveAt.IsZero() || f.Spec().At(now).ReplicasMin > 0 {
 		return time.Time{}
 	}
 	sleepsAt := lastActiveAt.Add(f.Spec().IdleTimeout(now)).Round(time.Second)
