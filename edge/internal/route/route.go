@@ -7,6 +7,7 @@ package route
 
 import (
 	"net/url"
+	pathpkg "path"
 	"slices"
 	"strings"
 
@@ -191,7 +192,7 @@ func Parse(target string) Route {
 		if !ok {
 			continue
 		}
-		if p.action != access.Call && leavesFirstSegment(remainingPath) {
+		if p.action != access.Call && resolvesToCall(path) {
 			return Route{}
 		}
 		r.Family = p.family
@@ -291,26 +292,18 @@ func (p *pattern) match(path, remainingPath string) (Route, bool) {
 	return r, remainingPath == "" || remainingPath == "/"
 }
 
-// leavesFirstSegment reports whether the dot segments in remainingPath lead out of the segment before it. nginx applies
-// its path rules to the resolved path but forwards the raw one, so /publish-event/a/../../function/b passes a rule
-// that admits only /function/.
-func leavesFirstSegment(remainingPath string) bool {
-	if decoded, err := url.PathUnescape(remainingPath); err == nil {
-		remainingPath = decoded
+// resolvesToCall reports whether rawPath is that of a function call once its dot segments are resolved. nginx applies
+// its rules to the resolved path but forwards the raw one, so /publish-event/a/../../function/b passes a rule that
+// admits only /function/.
+func resolvesToCall(rawPath string) bool {
+	if decoded, err := url.PathUnescape(rawPath); err == nil {
+		rawPath = decoded
 	}
-	depth := 0
-	for segment := range strings.SplitSeq(remainingPath, "/") {
-		switch segment {
-		case "", ".":
-		case "..":
-			if depth--; depth < 0 {
-				return true
-			}
-		default:
-			depth++
-		}
+	if !strings.Contains(rawPath, "/..") {
+		return false
 	}
-	return false
+	first, _, _ := cutSegment(pathpkg.Clean(rawPath)[1:])
+	return strings.EqualFold(first, Function.FirstSegment()) || strings.EqualFold(first, AsyncFunction.FirstSegment())
 }
 
 // cutSegment splits s at the first slash.

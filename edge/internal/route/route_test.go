@@ -27,6 +27,8 @@ func TestParse(t *testing.T) {
 		{"/function/fib/../other", route.Function, "fib", "/../other", ""},
 		{"/function/fib/../../other", route.Function, "fib", "/../../other", ""},
 		{"/publish-event/news/a/../b..", route.PublishEvent, "news", "/a/../b..", ""},
+		{"/publish-stream/..", route.PublishStream, "..", "/", ""},
+		{"/publish-event/news/../../Async-Function/fib", route.Unknown, "", "", ""},
 		{"/publish-event/news/../../function/fib", route.Unknown, "", "", ""},
 		{"/publish-stream/news//.%2F%2e%2E/../function/fib", route.Unknown, "", "", ""},
 		{"/data/sets/..%2F..%2Ffunction%2Ffib", route.Unknown, "", "", ""},
