@@ -63,13 +63,27 @@ sections:
         default: "1"
         example: "2"
         dotnet: true
-        description: The number of replicas that start when the function wakes from zero. Autoscaling does not go below it.
+        description: >-
+          The lowest number of replicas of an active function. A wake starts that many, and a call raises a function that has
+          fewer, except under `slimfaas scale` or another autoscaler.
+      - name: SlimFaas/MinIdleReplicas
+        type: integer
+        default: "0"
+        example: "1"
+        dotnet: true
+        description: Another name of `ReplicasMin`. It takes precedence if both are set.
+      - name: SlimFaas/MinActiveReplicas
+        type: integer
+        default: "1"
+        example: "2"
+        dotnet: true
+        description: Another name of `ReplicasAtStart`. It takes precedence if both are set.
       - name: SlimFaas/Schedule
         type: JSON
         example: '{"TimeZoneID": "Europe/Paris", "Default": {"Days": "Mon-Fri", "WakeUp": ["08:00"], "ScaleDownTimeout": [{"Time": "08:00", "Value": "10h"}, {"Time": "18:00", "Value": "5m"}]}}'
         dotnet: true
         description: >-
-          Wakes the function and changes its idle timeout by time of day. The example keeps a function awake from 08:00 to
+          Wakes the function and changes its idle timeout and minimums by time of day. The example keeps a function awake from 08:00 to
           18:00 on weekdays.
         fields:
           - {name: TimeZoneID, type: IANA time zone, default: GB, description: The time zone of all times in the schedule.}
@@ -86,7 +100,9 @@ sections:
             description: >-
               The time from which this rule applies. Each rule lasts until the next one, also across midnight. If there is
               only one rule, it lasts until midnight.
-          - {name: "Default.ScaleDownTimeout[].Value", type: duration, default: "0", description: The idle timeout while the rule applies.}
+          - {name: "Default.ScaleDownTimeout[].Value", type: duration, unset: the function's idle timeout, description: The idle timeout while the rule applies.}
+          - {name: "Default.ScaleDownTimeout[].{MinIdleReplicas,ReplicasMin}", type: integer, unset: the function's own, description: The replicas of the idle function while the rule applies. The first name takes precedence.}
+          - {name: "Default.ScaleDownTimeout[].{MinActiveReplicas,ReplicasAtStart}", type: integer, unset: the function's own, description: The lowest number of replicas of the active function while the rule applies. The first name takes precedence.}
       - name: SlimFaas/DependsOn
         type: list of functions
         example: database,cache
@@ -275,6 +291,19 @@ sections:
         default: "0"
         example: "1"
         description: Like `NumberParallelRequestSync`, for one replica. Set it to `1` for a single-threaded server.
+      - name: SlimFaas/Admission
+        type: JSON
+        example: '{"Sync": {"Mode": "Local"}}'
+        dotnet: true
+        description: >-
+          Another way to write the sync limits and a scaling target, which take precedence. See
+          [Admission](compatibility.md#admission).
+        fields:
+          - {name: Sync.Mode, values: [Default, Local, Strict], default: Default, description: "`Local` and `Strict` apply `NumberParallelRequest` and `NumberParallelRequestPerPod` to sync calls too, and scale the function on its calls."}
+          - {name: "Sync.{MaxWaitSeconds,MaxPendingPerGateway}", type: integer, description: "Ignored with a warning. `DefaultSync.HttpTimeout` and `EDGE_PARKED_PER_FUNCTION` apply."}
+          - {name: Async.UseMetrics, type: boolean, default: "false", description: "Scales the function on its calls, including queued ones. No metric is read."}
+          - {name: "Shared.{Rules,MaxConcurrencyQuery}", type: any, description: "`slimfaas validate` refuses them. A deployed function ignores them with a warning."}
+          - {name: Shared.ScrapeMs, type: object, description: Accepted but ignored.}
       - name: SlimFaas/MaxBodySize
         type: size
         unset: "`EDGE_MAX_BODY_BYTES`"
@@ -313,6 +342,7 @@ sections:
           - {name: "Triggers[].Source", type: string, unset: the function's own metrics, description: The name of the source to query.}
           - {name: "Sources[].Name", type: string, unset: required, description: The name by which triggers refer to this source.}
           - {name: "Sources[].Url", type: URL, unset: required, description: "An endpoint that serves metrics in the Prometheus format, such as an exporter."}
+          - {name: HttpDemand, values: [Auto, Static, Disabled], default: Auto, description: "`Disabled` keeps `SlimFaas/Admission` from adding a target. The other two mean the same."}
           - {name: ScaleFromZero, type: boolean, default: "false", description: Lets triggers with a source wake the function.}
           - {name: ScrapeIntervalMilliseconds, type: duration, unset: "5000", description: "The interval at which metrics are scraped, from 1s to 5m. A bare number is milliseconds."}
           - name: Behavior.Scale{Up,Down}.StabilizationWindowSeconds
@@ -650,7 +680,7 @@ sections:
 
   - title: Kubernetes Namespaces
     intro: |
-      On a Namespace, `IdleTimeout`, `Schedule`, `ReplicasMin`, `WakeGroup`, `WaitingPage`, `NoWakeUserAgents` and `WakeOnDeploy` are the defaults of its functions, and `Host` replaces their host names. See [Preview environments](../guides/preview-environments.md).
+      On a Namespace, `IdleTimeout`, `Schedule`, `ReplicasMin`, `ReplicasAtStart`, their other names, `WakeGroup`, `WaitingPage`, `NoWakeUserAgents` and `WakeOnDeploy` are the defaults of its functions, and `Host` replaces their host names. See [Preview environments](../guides/preview-environments.md).
     forOtherObjects: true
     entries:
       - name: SlimFaas/Preview
