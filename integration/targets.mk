@@ -34,7 +34,7 @@ unit-race: build bin/race/detector
 	@$(race_build_env) $(unit_test) $(race) $(unit_packages)
 
 # Other systems have one loopback address, no /proc and other tools, so they run only the packages of this list.
-portable_list := integration/portable/packages.txt
+portable_list := .tools/portable/packages.txt
 portable_packages = $(addprefix ./,$(shell grep '^[a-z]' $(portable_list)))
 unit-portable: ## run the short tests of the packages that need no sockets or processes, as `make test` does on macOS
 	@echo "testing the packages that need no sockets or processes"
@@ -48,14 +48,14 @@ cross: ## check that everything compiles for macOS and for Linux on arm64, and t
 	  echo "== $$os/arm64 $$m"; work=off; case " $(MODULES) " in *" $$m "*) work= ;; esac; \
 	  (cd $$m && GOWORK=$$work GOOS=$$os GOARCH=arm64 go vet -tags bench,compose,pages,timing ./...); \
 	done; done
-	@$(MAKE) --no-print-directory unit-portable TEST_EXEC=integration/portable/check.sh
+	@$(MAKE) --no-print-directory unit-portable TEST_EXEC=.tools/portable/check.sh
 
 .PHONY: smoke smoke-arm64 no-race e2e manual test-race integration-race test-long
 # The directory selects the suite. A directory that no list names belongs to no-race.
-smoke_dirs := policy smoke
+smoke_dirs := policy e2e/smoke
 e2e_dirs   := clients e2e
-long_dirs  := faults install servers
-own_target_dirs := apps kube/e2e manual transparency upgrade web
+long_dirs  := faults laptop servers
+own_target_dirs := docs/apps docs/snippets kube/e2e transparency upgrade web
 other_packages = $$(go list ./... | grep -v $(patsubst %,-e '/integration/%$$',$(smoke_dirs) $(e2e_dirs) $(long_dirs) $(own_target_dirs)))
 # The packages with tests that call testkit.SkipUnderRace.
 no_race_packages := ./queue/internal/{app,dispatch,fsm,fsm/job,fsm/stats,fsm/stream,storage/statestore,storage/wal} \
@@ -67,15 +67,15 @@ smoke: build
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(smoke_dirs:%=./%)
 smoke-arm64: build ## run the smoke test of each main feature on the programs for Linux on arm64, under QEMU
 	@$(MAKE) --no-print-directory build PLATFORM=linux/arm64
-	@integration/smoke/emulate.sh qemu-aarch64 bin/linux-arm64/bin bin/local bin/linux-arm64/emulated
-	@cd integration && SLIMFAAS_BIN=$(root)/bin/linux-arm64/emulated $(processes) ./smoke
+	@integration/e2e/smoke/emulate.sh qemu-aarch64 bin/linux-arm64/bin bin/local bin/linux-arm64/emulated
+	@cd integration && SLIMFAAS_BIN=$(root)/bin/linux-arm64/emulated $(processes) ./e2e/smoke
 no-race: build ## run the unit tests that skip the race detector, and the tests of stored data and of the OpenAPI document
 	@$(unit_test) $(no_race_packages)
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(other_packages)
 e2e: build ## run the end-to-end tests; CLUSTERS=n runs n stacks at once
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(e2e_dirs:%=./%)
 manual: build ## run the examples in README.md and docs/
-	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./manual
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) ./docs/snippets
 test-race: unit-race integration-race ## run all unit and end-to-end tests with the race detector
 integration-race: build-race
 	@echo "testing real processes"
@@ -93,7 +93,7 @@ chaos-reduced: build ## enforce the time limits of the fault tests at small size
 	@cd integration && SLIMFAAS_LIMITS=1 $(alone) -short -v ./faults | $(results)
 chaos_dirs := clients e2e faults openapi servers
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
-	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(chaos_dirs:%=./%) $(if $(RUN),$(other_packages) ./install ./smoke ./transparency) | $(results)
+	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(chaos_dirs:%=./%) $(if $(RUN),$(other_packages) ./laptop ./e2e/smoke ./transparency) | $(results)
 e2e-full: chaos_dirs := clients e2e openapi
 e2e-full: chaos ## run the end-to-end tests at full size and enforce their time limits, on a quiet machine
 # By default, the fuzzer spends up to a minute on shrinking each new input, which is longer than FUZZTIME.
@@ -105,7 +105,7 @@ fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS
 	  done; \
 	done
 apps: build ## test the applications of docs/examples on the local stack; RUN=regexp
-	@cd integration/apps && SLIMFAAS_BIN=$(root)/bin \
+	@cd integration/docs/apps && SLIMFAAS_BIN=$(root)/bin \
 	  go test -count=1 -timeout 40m -run '$(or $(RUN),.)' -v . | $(results)
 
 # BASE=REF names the base commit. Its programs are compared with ours, upgraded to ours, or used to write stored data.
@@ -123,7 +123,7 @@ LENGTH ?= 3s
 timing: build $(BASE_BIN) ## test latency and memory limits without the race detector; BASE=REF compares with a commit
 	@cd integration && SLIMFAAS_BIN=$(root)/bin SLIMFAAS_BASE_BIN=$(base_dir) ROUNDS=$(ROUNDS) \
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
-	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./timing,./...) | $(results)
+	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./bench/timing,./...) | $(results)
 # A rolling upgrade from this commit must work. CHANGELOG.md names it too.
 LAST_RELEASE := b51776335
 ifdef BASE

@@ -27,7 +27,7 @@ tested-release: bin/tools/release
 e2e-install: build tested-release ## test the packages on clean machines (needs root), and frameworks' starter projects: RUN=regexp
 	@cd deploy/release && GOWORK=off go test .
 	@cd integration && SLIMFAAS_FULL=1 SLIMFAAS_BIN=$(root)/bin SLIMFAAS_DIST=$(root)/bin/dist \
-	  go test -tags timing -count=1 -timeout 2h -run '$(or $(RUN),.)' -v ./install | $(results)
+	  go test -tags timing -count=1 -timeout 2h -run '$(or $(RUN),.)' -v ./laptop | $(results)
 e2e-release: export SLIMFAAS_DIST := $(CURDIR)/bin/dist
 e2e-release: export VERSION := $(TESTED)
 e2e-release: kube-packages tested-release ## install and test a release's Compose file, manifests and chart (needs root)

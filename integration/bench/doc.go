@@ -7,4 +7,6 @@
 //
 // `make bench-features` times every feature in a few minutes, and `make bench` runs the longer comparisons;
 // docs/development/testing.md explains the output. The tests need the build tag "bench".
+//
+// A benchmark compares us with others. The tests in the package timing enforce absolute limits instead.
 package bench

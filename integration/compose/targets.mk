@@ -15,7 +15,7 @@ PODMAN_TESTS = export SLIMFAAS_BIN=$(root)/bin && cd allinone && \
 
 # The private engine has no network, so node-postgres is installed beforehand.
 POOL := bin/tools/pool/node_modules/pg
-$(POOL): integration/install/testdata/pool/package.json
+$(POOL): integration/laptop/testdata/pool/package.json
 	@mkdir -p bin/tools/pool && cp $< bin/tools/pool && \
 	  npm install --prefix bin/tools/pool --ignore-scripts --no-audit --no-fund --loglevel=error || \
 	  echo "e2e-compose: node-postgres could not be installed; the test of PostgreSQL cannot run" >&2
@@ -50,4 +50,4 @@ e2e-podman: # the example of docs/guides/docker.md on a private Podman, with the
 e2e-compose-full: export SLIMFAAS_FULL := 1
 e2e-compose-full: COMPOSE_TIMEOUT := 2h
 e2e-compose-full: e2e-compose ## run e2e-compose at full size
-	@cd integration && COMPOSE="$(COMPOSE)" go test -count=1 -run TestComposeExamples ./manual
+	@cd integration && COMPOSE="$(COMPOSE)" go test -count=1 -run TestComposeExamples ./docs/snippets

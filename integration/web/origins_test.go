@@ -17,8 +17,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/install"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/laptop"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -45,10 +45,10 @@ const crossOriginProbe = `(async (address) => {
 })(%s)`
 
 // runSlimFaasUp runs `slimfaas up` in dir, with a separate state directory.
-func runSlimFaasUp(t *testing.T, dir string, command ...string) *install.Up {
+func runSlimFaasUp(t *testing.T, dir string, command ...string) *laptop.Up {
 	t.Helper()
 	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
-	return install.Machine{}.Up(t, dir, command...)
+	return laptop.Machine{}.Up(t, dir, command...)
 }
 
 func writeAppDir(t *testing.T, files map[string]string) string {
@@ -87,7 +87,7 @@ func navigationStatus(p tab) int {
 // compareWithDirectAccess checks that pages of other origins get the same from an application behind
 // `slimfaas up` as from its own port. The application must allow origins on localhost and no others,
 // refuse unknown host names, and serve a text with the word "secret" at path.
-func compareWithDirectAccess(t *testing.T, b browser, stack *install.Up, directPort, path string) {
+func compareWithDirectAccess(t *testing.T, b browser, stack *laptop.Up, directPort, path string) {
 	t.Helper()
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "<!doctype html><title>another origin</title>")

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/slimfaas/slimfaas/integration/install"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/laptop"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
@@ -34,7 +34,7 @@ functions:
 			if err := os.WriteFile(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifest), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			up := install.Machine{}.Up(t, dir)
+			up := laptop.Machine{}.Up(t, dir)
 			up.Get("/hello/you", "you")
 			up.Sleep()
 			up.Get("/hello/you", "you")
@@ -66,7 +66,7 @@ functions:
 	if err := os.WriteFile(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifest), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	up := install.Machine{}.Up(t, dir)
+	up := laptop.Machine{}.Up(t, dir)
 	for range 3 {
 		up.Get("/hello/you", "you")
 		up.Sleep()

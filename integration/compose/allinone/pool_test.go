@@ -84,7 +84,7 @@ func startPool(t *testing.T, url string) (addRow func() string) {
 	if _, err := os.Stat(modules + "/pg"); err != nil {
 		skipUnlessCI(t, "node-postgres is not there, which `make e2e-compose` installs with npm")
 	}
-	pool := exec.CommandContext(t.Context(), "node", "../../install/testdata/pool/pool.js", url)
+	pool := exec.CommandContext(t.Context(), "node", "../../laptop/testdata/pool/pool.js", url)
 	pool.Env = append(os.Environ(), "NODE_PATH="+modules)
 	pool.Stderr = os.Stderr
 	input, _ := pool.StdinPipe() // neither fails before Start
@@ -101,7 +101,7 @@ func startPool(t *testing.T, url string) (addRow func() string) {
 	}
 }
 
-// This is the test of the same name in integration/install, with containers.
+// This is the test of the same name in integration/laptop, with containers.
 func TestPostgreSQLStopsCleanlyDespiteIdlePool(t *testing.T) {
 	testkit.SkipIfShort(t)
 	sleeps := 2
