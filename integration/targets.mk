@@ -53,10 +53,12 @@ cross: ## check that everything compiles for macOS and for Linux on arm64, and t
 .PHONY: smoke smoke-arm64 no-race e2e manual test-race integration-race test-long
 # The directory selects the suite. A directory that no list names belongs to no-race.
 smoke_dirs := policy e2e/smoke
-e2e_dirs   := clients e2e
-long_dirs  := faults laptop servers
+e2e_dirs   := e2e
+long_dirs  := faults laptop
 own_target_dirs := docs/apps docs/snippets kube/e2e transparency upgrade web
 other_packages = $$(go list ./... | grep -v $(patsubst %,-e '/integration/%$$',$(smoke_dirs) $(e2e_dirs) $(long_dirs) $(own_target_dirs)))
+# These tests of the differential suite are too slow for the gate.
+server_tests := ^TestOrdinaryServers$$
 # The packages with tests that call testkit.SkipUnderRace.
 no_race_packages := ./queue/internal/{app,dispatch,fsm,fsm/job,fsm/stats,fsm/stream,storage/statestore,storage/wal} \
   ./scaler/internal/decide/... ./shared/{function,util/rawsocket}
@@ -80,21 +82,24 @@ test-race: unit-race integration-race ## run all unit and end-to-end tests with 
 integration-race: build-race
 	@echo "testing real processes"
 	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) $(e2e_dirs:%=./%)
+	@cd integration && $(race_env) SLIMFAAS_BIN=$(root)/bin/race $(processes) -run '^TestClients$$' ./transparency
 test-long: build ## run the fault tests, and those of installed programs and real servers
 	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) $(long_dirs:%=./%)
+	@cd integration && SLIMFAAS_BIN=$(root)/bin $(processes) -run '$(server_tests)' ./transparency
 
 .PHONY: limits chaos chaos-reduced e2e-full fuzz apps
 # These targets enforce upper limits on real time, so each test runs alone.
 alone = SLIMFAAS_BIN=$(root)/bin go test -ldflags="-s -w" -p 1 -parallel 1 -count=1 -timeout 8h $(if $(RUN),-run '$(RUN)')
 limits: export SLIMFAAS_LIMITS := 1
 limits: build ## enforce the time limits of the unit tests and of servers, on a quiet machine; RUN=regexp also selects end-to-end tests
-	@$(alone) $(unit_packages) $(addprefix ./integration/,$(if $(RUN),$(e2e_dirs)) servers)
+	@$(alone) $(unit_packages) $(if $(RUN),$(e2e_dirs:%=./integration/%))
+	@$(alone) $(if $(RUN),,-run '$(server_tests)') ./integration/transparency
 chaos-reduced: build ## enforce the time limits of the fault tests at small size, on a quiet machine; RUN=regexp
 	@cd integration && SLIMFAAS_LIMITS=1 $(alone) -short -v ./faults | $(results)
-chaos_dirs := clients e2e faults openapi servers
+chaos_dirs := e2e faults openapi
 chaos: build ## run the fault tests at full size; SEED=n repeats a run, RUN=regexp filters, CHAOS_PERCENT=n shrinks
 	@cd integration && SLIMFAAS_FULL=1 $(alone) -v $(chaos_dirs:%=./%) $(if $(RUN),$(other_packages) ./laptop ./e2e/smoke ./transparency) | $(results)
-e2e-full: chaos_dirs := clients e2e openapi
+e2e-full: chaos_dirs := e2e openapi
 e2e-full: chaos ## run the end-to-end tests at full size and enforce their time limits, on a quiet machine
 # By default, the fuzzer spends up to a minute on shrinking each new input, which is longer than FUZZTIME.
 fuzz: ## run each fuzz target for FUZZTIME (20s); TARGET=prefix filters, WORKERS=n

@@ -1,28 +1,23 @@
 package transparency
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/internal/child"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// realServers are shell commands that run in testdata. gunicorn's default worker reads one request at a time.
-var realServers = map[string]string{
+// uploadServers are shell commands that run in testdata/servers. gunicorn's default worker reads one request at a time.
+var uploadServers = map[string]string{
 	"node":     `exec node upload.js`,
 	"gunicorn": `PYTHONDONTWRITEBYTECODE=1 exec gunicorn --bind "127.0.0.1:$PORT" upload`,
 }
@@ -33,10 +28,10 @@ func TestBrowserUploads(t *testing.T) {
 		t.Skip("it runs with SLIMFAAS_FULL=1, and needs chromium, node and gunicorn")
 	}
 	const maxOverhead = 2 * time.Second
-	testdata, err := filepath.Abs("testdata")
+	testdata, err := filepath.Abs("testdata/servers")
 	harness.Must(t, err)
 	fx := newFixture(t)
-	for name, command := range realServers {
+	for name, command := range uploadServers {
 		t.Run(name, func(t *testing.T) {
 			script := fmt.Sprintf("cd '%s' && %s", testdata, command)
 			port := cluster.ReservePortRange(t, 1)
@@ -66,7 +61,7 @@ func TestBrowserUploads(t *testing.T) {
 	}
 }
 
-// uploadWithChromium returns how long the uploads of testdata/upload.html took, by the browser's clock.
+// uploadWithChromium returns how long the uploads of upload.html took, by the browser's clock.
 func uploadWithChromium(t *testing.T, url string) time.Duration {
 	type report struct {
 		Milliseconds float64
@@ -74,7 +69,7 @@ func uploadWithChromium(t *testing.T, url string) time.Duration {
 	}
 	reports := make(chan report, 1)
 	mux := http.NewServeMux()
-	mux.Handle("GET /", http.FileServer(http.Dir("testdata")))
+	mux.Handle("GET /", http.FileServer(http.Dir("testdata/clients")))
 	mux.HandleFunc("POST /report", func(_ http.ResponseWriter, r *http.Request) {
 		var got report
 		_ = json.NewDecoder(r.Body).Decode(&got)
@@ -82,12 +77,7 @@ func uploadWithChromium(t *testing.T, url string) time.Duration {
 	})
 	page := httptest.NewServer(mux)
 	defer page.Close()
-	stop := startProcess(t, "chromium", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--no-proxy-server",
-		"--disable-background-networking", "--disable-component-update", "--ignore-certificate-errors",
-		"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--user-data-dir="+t.TempDir(),
-		"--remote-debugging-port=0", // keeps Chromium running after the page has loaded
-		page.URL+"/upload.html?to="+url)
-	defer stop()
+	defer startChromium(t, page.URL+"/upload.html?to="+url)()
 	select {
 	case got := <-reports:
 		if !slices.Equal(got.Results, slices.Repeat([]string{"200 3000000"}, 20)) {
@@ -98,24 +88,4 @@ func uploadWithChromium(t *testing.T, url string) time.Duration {
 		t.Fatalf("the uploads to %s have not ended after three minutes", url)
 		return 0
 	}
-}
-
-// startProcess runs a program, with its children, until stop is called or the test ends.
-func startProcess(t *testing.T, name string, args ...string) (stop func()) {
-	cmd := exec.Command(name, args...)
-	cmd.SysProcAttr = child.GroupAttr(syscall.SIGKILL)
-	var output bytes.Buffer
-	cmd.Stdout = &output
-	cmd.Stderr = &output
-	cmd.WaitDelay = time.Second
-	harness.Must(t, cmd.Start())
-	stop = sync.OnceFunc(func() {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		_ = cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s printed:\n%.3000s", name, &output)
-		}
-	})
-	t.Cleanup(stop)
-	return stop
 }

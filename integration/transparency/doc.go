@@ -4,6 +4,9 @@
 // A difference fails unless the table in allowed_test.go allows it. That table generates the list in
 // docs/guides/sync-calls.md. limits_test.go names every timer and limit of the request path.
 //
+// TestTransparency has the scenarios, with a client and an application of our own. TestClients puts third-party clients
+// in front of the edge, and TestOrdinaryServers third-party servers behind it.
+//
 // `make transparency` runs the suite with shortened timers. With SLIMFAAS_FULL=1 it runs the programs as they are
-// shipped, in real time, and adds real clients and servers. BASE=REF runs it against the programs of another commit.
+// shipped, in real time, and adds the slow cases. BASE=REF runs it against the programs of another commit.
 package transparency

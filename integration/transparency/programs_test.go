@@ -1,19 +1,14 @@
 package transparency
 
 import (
-	"context"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/slimfaas/slimfaas/integration/internal/child"
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
@@ -45,7 +40,7 @@ func TestCurlLogsInWithNTLM(t *testing.T) {
 	if !isFullSize {
 		t.Skip("it runs with SLIMFAAS_FULL=1, and needs curl and node")
 	}
-	script, err := filepath.Abs("testdata/ntlm.js")
+	script, err := filepath.Abs("testdata/servers/ntlm.js")
 	harness.Must(t, err)
 	for name, e := range newFixture(t).serveProgram(t, "node", script) {
 		expectUser := func(user, options string) {
@@ -145,13 +140,7 @@ fi`, functionPort, fx.tlsFile)},
 		"tls":    {address: strings.TrimPrefix(c.URL(1), "http://"), host: host, caFile: fx.tlsFile},
 	}
 	for name, e := range endpoints {
-		c.Eventually(30*time.Second, name+" accepts connections", func() error {
-			conn, err := net.Dial("tcp", e.address)
-			if err != nil {
-				return err
-			}
-			return conn.Close()
-		})
+		awaitListener(t, name, e.address)
 	}
 	return endpoints
 }
@@ -161,18 +150,4 @@ func buildInterop(t *testing.T) string {
 	program := filepath.Join(t.TempDir(), "interop")
 	runProgram(t, 0, "go", "build", "-ldflags=-s -w", "-o", program, "./interop")
 	return program
-}
-
-// runProgram returns the output of a program, which must succeed within some minutes more than planned.
-func runProgram(t *testing.T, planned time.Duration, name string, args ...string) string {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), planned+5*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.SysProcAttr = child.Attr(syscall.SIGKILL)
-	output, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("command %s failed: %v\n%.3000s", cmd, err, output)
-	}
-	return string(output)
 }

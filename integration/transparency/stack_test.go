@@ -34,6 +34,14 @@ var (
 	outlasting = responseTimeout + callerIdleTimeout/2
 )
 
+// pickSize returns small in the short run, and large at full size.
+func pickSize(small, large int) int {
+	if isFullSize {
+		return large
+	}
+	return small
+}
+
 // timerDivisor is the factor by which the short run shortens the timers.
 const timerDivisor = 5
 

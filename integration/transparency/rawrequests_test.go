@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	"bufio"
@@ -44,7 +44,7 @@ type requestCase struct {
 	//	> GET /x        what the function received: the request line, then its header fields
 	//	= text          any other response body, or the data echoed through a tunnel
 	//
-	// {called}, {replica}, {prefix} and {seen} are replaced with the endpoint's dialAddress, replicaAddress,
+	// {called}, {replica}, {prefix} and {seen} are replaced with the rawTarget's dialAddress, replicaAddress,
 	// callerPrefix and receivedPrefix.
 	want, wantProxied []string
 }
@@ -438,20 +438,20 @@ var webhookCases = []requestCase{
 }
 
 // run sends the request directly to the function and then through SlimFaas.
-func (tc requestCase) run(t *testing.T, fx *fixture) {
+func (tc requestCase) run(t *testing.T, st *clientStack) {
 	functionName := tc.function
 	if functionName == "" {
 		functionName = "app"
 	}
-	app := fx.apps[functionName]
+	app := st.apps[functionName]
 	if len(tc.want) > 0 {
 		basePath := ""
 		if functionName == "based" {
 			basePath = "/function/based"
 		}
-		tc.check(t, "direct", endpoint{app.address, app.address, basePath, basePath}, tc.want)
+		tc.check(t, "direct", rawTarget{app.address, app.address, basePath, basePath}, tc.want)
 	}
-	proxied := endpoint{dialAddress: fx.edgeAddress, replicaAddress: app.address}
+	proxied := rawTarget{dialAddress: st.edgeAddress, replicaAddress: app.address}
 	if tc.routing == byFunctionPath {
 		proxied.callerPrefix = "/function/" + functionName
 	}
@@ -459,22 +459,22 @@ func (tc requestCase) run(t *testing.T, fx *fixture) {
 		proxied.receivedPrefix = "/function/based"
 	}
 	if tc.callerLocation == "outside" {
-		if fx.externalAddress == "" {
+		if st.externalAddress == "" {
 			t.Skip("this machine has only a loopback address, so no caller can be external")
 		}
-		proxied.dialAddress = fx.externalAddress
+		proxied.dialAddress = st.externalAddress
 	}
 	tc.check(t, "through SlimFaas", proxied, append(slices.Clone(tc.want), tc.wantProxied...))
 }
 
-// endpoint describes one way to reach a function: directly or through SlimFaas.
-type endpoint struct {
+// A rawTarget is one way to reach a function: directly or through SlimFaas.
+type rawTarget struct {
 	dialAddress, replicaAddress string // host:port that the caller dials, and that of the function
 	callerPrefix                string // path prefix that the caller uses
 	receivedPrefix              string // path prefix that the function sees
 }
 
-func (tc requestCase) check(t *testing.T, label string, target endpoint, want []string) {
+func (tc requestCase) check(t *testing.T, label string, target rawTarget, want []string) {
 	t.Helper()
 	got, err := target.roundTrip(t, tc.rawRequest, tc.body)
 	if err != nil {
@@ -514,7 +514,7 @@ func matchesPattern(line, pattern string) bool {
 
 // roundTrip writes the request to a raw connection, so that no client library normalizes it. It returns the
 // response in the line format of requestCase.want.
-func (e endpoint) roundTrip(t *testing.T, rawRequest, body string) ([]string, error) {
+func (e rawTarget) roundTrip(t *testing.T, rawRequest, body string) ([]string, error) {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", e.dialAddress, testkit.Deadline)
 	if err != nil {
@@ -552,7 +552,7 @@ func (e endpoint) roundTrip(t *testing.T, rawRequest, body string) ([]string, er
 	return lines, nil
 }
 
-func (e endpoint) readResponseLines(conn net.Conn, method, target string) (lines []string, err error) {
+func (e rawTarget) readResponseLines(conn net.Conn, method, target string) (lines []string, err error) {
 	in := bufio.NewReader(conn)
 	var resp *http.Response
 	for resp == nil || resp.StatusCode < 200 && resp.StatusCode != http.StatusSwitchingProtocols {

@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	"fmt"
@@ -16,9 +16,9 @@ import (
 	testgrpc "google.golang.org/grpc/interop/grpc_testing"
 )
 
-// testApp is the function under test. It imitates behaviours of real applications and frameworks, and records
+// webApp is the function under test. It imitates behaviours of real applications and frameworks, and records
 // the requests that it receives.
-type testApp struct {
+type webApp struct {
 	name    string
 	address string // host:port
 	gitDir  string // root of its git repositories
@@ -28,10 +28,10 @@ type testApp struct {
 	requestDumps []string // results of dumpRequest; guarded by mu
 }
 
-// startApp serves a function until the test ends.
-func startApp(t *testing.T, name string) *testApp {
+// startWebApp serves a function until the test ends.
+func startWebApp(t *testing.T, name string) *webApp {
 	t.Helper()
-	a := &testApp{name: name, gitDir: t.TempDir(), grpc: grpc.NewServer()}
+	a := &webApp{name: name, gitDir: t.TempDir(), grpc: grpc.NewServer()}
 	testgrpc.RegisterTestServiceServer(a.grpc, testService{})
 	server := httptest.NewUnstartedServer(a)
 	server.Config.Protocols = new(http.Protocols)
@@ -45,7 +45,7 @@ func startApp(t *testing.T, name string) *testApp {
 
 // ServeHTTP selects a behaviour by the first path segment after the optional /function/NAME prefix. For any
 // other path it records the request and responds with its dump.
-func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *webApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.TrimPrefix(r.URL.Path, "/function/"+a.name)
 	firstSegment, remainingPath, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
 	switch firstSegment {
@@ -121,7 +121,7 @@ func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // dumpRequest formats a request as lines that start with ">": the request line, the sorted header fields, and
 // the body size.
-func (a *testApp) dumpRequest(r *http.Request) string {
+func (a *webApp) dumpRequest(r *http.Request) string {
 	body, err := io.ReadAll(r.Body)
 	lines := []string{"> Host: " + r.Host}
 	for name, values := range r.Header {
@@ -138,7 +138,7 @@ func (a *testApp) dumpRequest(r *http.Request) string {
 }
 
 // hasReceived reports whether the dump of some received request contains all of these lines.
-func (a *testApp) hasReceived(lines ...string) bool {
+func (a *webApp) hasReceived(lines ...string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.ContainsFunc(a.requestDumps, func(dump string) bool {

@@ -1,7 +1,4 @@
-// Package servers tests SlimFaas in front of common application servers: gunicorn, uvicorn, and the built-in
-// servers of Python, Node, PHP and Java. Requests go directly to the server, through Go's ReverseProxy,
-// through nginx and through SlimFaas, which must do as well as the best of the others.
-package servers
+package transparency
 
 import (
 	"encoding/json"
@@ -21,24 +18,14 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
+	"github.com/slimfaas/slimfaas/integration/internal/nginx"
 	"github.com/slimfaas/slimfaas/integration/internal/proxies"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fullSize selects production-like load instead of the small sizes for CI.
-var fullSize = os.Getenv("SLIMFAAS_FULL") != ""
-
-// pickSize returns small in CI and large when SLIMFAAS_FULL is set.
-func pickSize(small, large int) int {
-	if fullSize {
-		return large
-	}
-	return small
-}
-
-// server describes a third-party server that runs a small application from testdata.
-type server struct {
+// A realServer is a third-party server that runs a small application from testdata/servers.
+type realServer struct {
 	name           string // function name
 	command        string // items of the manifest's YAML list; {port} is replaced
 	versionCommand string // command line that succeeds if the server is installed
@@ -57,27 +44,27 @@ func skipOrFailMissingProgram(t *testing.T, program, debianPackage string) {
 	t.Skip(text)
 }
 
-func (s server) skipUnlessInstalled(t *testing.T) {
+func (s realServer) skipUnlessInstalled(t *testing.T) {
 	t.Helper()
 	if !s.isInstalled() {
 		skipOrFailMissingProgram(t, strings.Fields(s.versionCommand)[0], s.debianPackage)
 	}
 }
 
-func (s server) isInstalled() bool {
+func (s realServer) isInstalled() bool {
 	words := strings.Fields(s.versionCommand)
 	return exec.Command(words[0], words[1:]...).Run() == nil
 }
 
-// stack is a running SlimFaas whose functions are the test servers.
-type stack struct {
+// A serverStack is a running SlimFaas whose functions are the test servers.
+type serverStack struct {
 	*cluster.Cluster
 }
 
-// startStack starts SlimFaas with those of the servers that are installed.
-func startStack(t *testing.T, servers ...server) stack {
+// startServerStack starts SlimFaas with those of the servers that are installed.
+func startServerStack(t *testing.T, servers ...realServer) serverStack {
 	t.Helper()
-	testdataDir, err := filepath.Abs("testdata")
+	testdataDir, err := filepath.Abs("testdata/servers")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,22 +78,22 @@ func startStack(t *testing.T, servers ...server) stack {
 	if functions.Len() == 0 {
 		functions.WriteString("  {}")
 	}
-	return stack{cluster.Start(t, cluster.Options{
-		// empty selects the default for local use
+	return serverStack{cluster.Start(t, cluster.Options{
 		Queues:    1,
+		Programs:  basePrograms,
 		Functions: functions.String(),
-		Env:       []string{"EDGE_PUBLIC_ADDRESS="},
+		Env:       []string{"EDGE_PUBLIC_ADDRESS="}, // selects the default for local use
 	})}
 }
 
 // forSubtest returns the same stack, reporting failures to t.
-func (s stack) forSubtest(t *testing.T) stack { return stack{s.With(t)} }
+func (s serverStack) forSubtest(t *testing.T) serverStack { return serverStack{s.With(t)} }
 
 // functionURL returns the URL of a function through SlimFaas.
-func (s stack) functionURL(function string) string { return s.URL(0) + "/function/" + function }
+func (s serverStack) functionURL(function string) string { return s.URL(0) + "/function/" + function }
 
 // wakeReplica wakes a function and returns the direct URL of its only replica.
-func (s stack) wakeReplica(t *testing.T, function string) string {
+func (s serverStack) wakeReplica(t *testing.T, function string) string {
 	t.Helper()
 	s.Eventually(3*time.Minute, function+" is awake", func() error { // Java compiles first
 		if status, body, err := s.Get(0, "/wake-function/"+function+"?wait=60s"); err != nil || status >= 300 {
@@ -132,12 +119,12 @@ func (s stack) wakeReplica(t *testing.T, function string) string {
 	return ""
 }
 
-// endpoint is a named base URL that leads to a server, directly or through a proxy.
-type endpoint struct{ name, url string }
+// A namedURL is a base URL that leads to a server, directly or through a proxy.
+type namedURL struct{ name, url string }
 
 // referenceEndpoints returns the endpoints that SlimFaas is compared with: direct, through Go's ReverseProxy,
 // and through nginx.
-func referenceEndpoints(t *testing.T, directURL string) []endpoint {
+func referenceEndpoints(t *testing.T, directURL string) []namedURL {
 	t.Helper()
 	address, err := url.Parse(directURL)
 	if err != nil {
@@ -147,7 +134,7 @@ func referenceEndpoints(t *testing.T, directURL string) []endpoint {
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
 	proxyServer := httptest.NewServer(proxy)
 	t.Cleanup(proxyServer.Close)
-	return []endpoint{
+	return []namedURL{
 		{"alone", directURL}, {"through ReverseProxy", proxyServer.URL}, {"through nginx", startNginx(t, directURL)},
 	}
 }
@@ -159,37 +146,14 @@ func startNginx(t *testing.T, upstreamURL string) string {
 	if binary == "" {
 		skipOrFailMissingProgram(t, "nginx", "nginx-light")
 	}
-	address, dir := testkit.FreeAddresses(t, 1)[0], t.TempDir()
-	var tempPathDirectives strings.Builder
-	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		fmt.Fprintf(&tempPathDirectives, "  %s_temp_path %s/%[1]s;\n", kind, dir)
-	}
+	address := testkit.FreeAddresses(t, 1)[0]
 	listenIPv6 := ""
 	if _, port, err := net.SplitHostPort(address); err == nil && hasIPv6() {
 		listenIPv6 = "listen [::1]:" + port + "; " // like nginx's default site
 	}
-	text := fmt.Sprintf("daemon off;\nerror_log stderr crit;\npid %s/pid;\n"+
-		"events { worker_connections 1024; }\nhttp {\n  access_log off;\n%s"+
-		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &tempPathDirectives, address,
-		listenIPv6, upstreamURL)
-	if os.Getuid() == 0 {
-		text = "user root;\n" + text
-	}
-	file := filepath.Join(dir, "nginx.conf")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	proxies.Start(t, binary, "-c", file, "-p", dir)
-	err := cluster.Await(t.Context(), 20*time.Second, func() error {
-		conn, err := (&net.Dialer{}).DialContext(t.Context(), "tcp", address)
-		if err == nil {
-			err = conn.Close()
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatalf("nginx does not listen: %v", err)
-	}
+	nginx.Start(t, binary, t.TempDir(),
+		fmt.Sprintf("server { listen %s; %slocation / { proxy_pass %s; } }", address, listenIPv6, upstreamURL))
+	awaitListener(t, "nginx", address)
 	return "http://" + address
 }
 

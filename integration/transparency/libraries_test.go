@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	"os"
@@ -15,15 +15,15 @@ var clientPrograms = []struct {
 	env        string
 	skipReason string // shown when the client is not installed
 }{
-	{"JDK HttpClient", []string{"java", "testdata/Calls.java"}, "", "a JDK of 17 or later is not installed"},
-	{"Node fetch", []string{"node", "testdata/fetch.mjs"}, "", "Node is not installed"},
-	{"Node http", []string{"node", "testdata/http.mjs"}, "", "Node is not installed"},
-	{"Node http2", []string{"node", "testdata/http2.mjs"}, "", "Node is not installed"},
-	{"Python http.client", []string{"python3", "testdata/calls.py"}, "", "Python is not installed"},
-	{"Python requests", []string{"python3", "testdata/calls_requests.py"}, "",
+	{"JDK HttpClient", []string{"java", "testdata/clients/Calls.java"}, "", "a JDK of 17 or later is not installed"},
+	{"Node fetch", []string{"node", "testdata/clients/fetch.mjs"}, "", "Node is not installed"},
+	{"Node http", []string{"node", "testdata/clients/http.mjs"}, "", "Node is not installed"},
+	{"Node http2", []string{"node", "testdata/clients/http2.mjs"}, "", "Node is not installed"},
+	{"Python http.client", []string{"python3", "testdata/clients/calls.py"}, "", "Python is not installed"},
+	{"Python requests", []string{"python3", "testdata/clients/calls_requests.py"}, "",
 		"Python is not installed, or has no requests"},
-	{"curl", []string{"sh", "testdata/curl.sh"}, "", "curl is not installed"},
-	{"curl --http2", []string{"sh", "testdata/curl.sh"}, "OPTIONS=--http2", "curl is not installed"},
+	{"curl", []string{"sh", "testdata/clients/curl.sh"}, "", "curl is not installed"},
+	{"curl --http2", []string{"sh", "testdata/clients/curl.sh"}, "OPTIONS=--http2", "curl is not installed"},
 }
 
 const wantProgramOutput = `
@@ -35,9 +35,9 @@ after early answers: 20
 large upload: 413
 `
 
-// runProgram runs a client script against the function directly and through SlimFaas, and checks both
+// testLibrary runs a client script against the function directly and through SlimFaas, and checks both
 // outputs.
-func runProgram(t *testing.T, fx *fixture, command []string, env, skipReason string) {
+func testLibrary(t *testing.T, st *clientStack, command []string, env, skipReason string) {
 	t.Helper()
 	for _, probeCommand := range [][]string{
 		{command[0], "--version"}, {"curl", "--version"}, {"python3", "-c", "import requests"},
@@ -52,7 +52,7 @@ func runProgram(t *testing.T, fx *fixture, command []string, env, skipReason str
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), command[0],
-		append(command[1:], "http://"+fx.apps["app"].address, "http://"+fx.edgeAddress+"/function/app")...)
+		append(command[1:], "http://"+st.apps["app"].address, "http://"+st.edgeAddress+"/function/app")...)
 	cmd.Env = append(os.Environ(), env)
 	out, err := cmd.CombinedOutput()
 	// The script prints "--" before its results for each base URL.

@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,29 +34,24 @@ var toolTests = map[string]func(t *testing.T, baseAddress, gitDir string){
 	"git": testGit, "gRPC": testGRPC, "docker exec": testDockerExec, "kubectl exec": testKubectlExec,
 }
 
-func runTool(t *testing.T, fx *fixture, test func(t *testing.T, baseAddress, gitDir string)) {
-	t.Run("direct", func(t *testing.T) { test(t, fx.apps["app"].address, fx.apps["app"].gitDir) })
-	t.Run("through SlimFaas", func(t *testing.T) { test(t, fx.edgeAddress+"/function/app", fx.apps["app"].gitDir) })
+func runTool(t *testing.T, st *clientStack, test func(t *testing.T, baseAddress, gitDir string)) {
+	t.Run("direct", func(t *testing.T) { test(t, st.apps["app"].address, st.apps["app"].gitDir) })
+	t.Run("through SlimFaas", func(t *testing.T) { test(t, st.edgeAddress+"/function/app", st.apps["app"].gitDir) })
 }
 
 // runCommand runs a program with a temporary home directory and no HTTP proxy, and returns its output.
 func runCommand(t *testing.T, name string, args ...string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = append(os.Environ(), "HOME="+t.TempDir(), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0",
-		"KUBECONFIG=/dev/null", "no_proxy=*", "NO_PROXY=*")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("command %s %.300s failed: %v\n%.2000s", name, strings.Join(args, " "), err, out)
+	environment := []string{
+		"HOME=" + t.TempDir(), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0", "KUBECONFIG=/dev/null", "no_proxy=*",
+		"NO_PROXY=*",
 	}
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(runProgram(t, 0, "env", slices.Concat(environment, []string{name}, args)...))
 }
 
 // serveGit serves the repositories in gitDir. Like hosting services, it challenges a push for a password
 // before git sends the data.
-func (a *testApp) serveGit(w http.ResponseWriter, r *http.Request) {
+func (a *webApp) serveGit(w http.ResponseWriter, r *http.Request) {
 	if _, password, _ := r.BasicAuth(); password != "secret" && strings.Contains(r.RequestURI, "git-receive-pack") {
 		w.Header().Set("WWW-Authenticate", `Basic realm="git"`)
 		w.WriteHeader(http.StatusUnauthorized)

@@ -1,10 +1,8 @@
-package servers
+package transparency
 
 import (
-	"cmp"
 	"io"
-	"net/http"
-	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -12,7 +10,7 @@ import (
 const python = "/usr/bin/python3"
 
 // commonServers are the servers whose direct responses are compared with those through SlimFaas.
-var commonServers = []server{
+var commonServers = []realServer{
 	{
 		name: "gunicorn", versionCommand: "gunicorn --version", debianPackage: "gunicorn",
 		command: `gunicorn, --bind, "127.0.0.1:{port}", --worker-class, gthread, --threads, "4", "app:wsgi"`,
@@ -52,11 +50,11 @@ var comparedRequests = []struct {
 
 // testResponsesUnchanged checks that SlimFaas preserves the status, body and header fields of a server's
 // responses.
-func testResponsesUnchanged(t *testing.T, s stack, function string) {
+func testResponsesUnchanged(t *testing.T, s serverStack, function string) {
 	// endpoints[0] is the server itself, and the others are reference proxies.
 	endpoints := referenceEndpoints(t, s.wakeReplica(t, function))
 	for _, request := range comparedRequests {
-		sendTo := func(target endpoint) response {
+		sendTo := func(target namedURL) response {
 			var body io.Reader
 			if request.body != "" {
 				body = strings.NewReader(request.body)
@@ -70,36 +68,27 @@ func testResponsesUnchanged(t *testing.T, s stack, function string) {
 			}
 			return got
 		}
-		want, got := sendTo(endpoints[0]), sendTo(endpoint{"through SlimFaas", s.functionURL(function)})
-		diff := diffResponses(want, got)
-		if diff == "" || want.status == 0 { // a server that ignores the body may close before the response is read
+		want := sendTo(endpoints[0])
+		differences := func(target namedURL) []string {
+			return scenario{setting: ordinary}.forbiddenDifferences(want.observation(), sendTo(target).observation())
+		}
+		found := differences(namedURL{viaSlimFaas, s.functionURL(function)})
+		if len(found) == 0 || want.status == 0 { // a server that ignores the body may close before the response is read
 			continue
 		}
-		t.Errorf("%s %s through SlimFaas: %s", request.method, request.target, diff)
+		t.Errorf("%s %s differs through SlimFaas: %q", request.method, request.target, found)
 		for _, target := range endpoints[1:] {
-			t.Logf("%s %s %s: %s",
-				request.method, request.target, target.name, cmp.Or(diffResponses(want, sendTo(target)), "as "+endpoints[0].name))
+			t.Logf("differences of %s %s %s: %q", request.method, request.target, target.name, differences(target))
 		}
 	}
 }
 
-// diffResponses describes the first difference between two responses, or returns "" if there is none. It
-// ignores Date, Server, hop-by-hop fields, and fields that only got has.
-func diffResponses(want, got response) string {
-	if got.status != want.status || got.body != want.body {
-		return http.StatusText(got.status) + " " + truncate(got.body) + " instead of " + http.StatusText(want.status) +
-			" " + truncate(want.body)
-	}
-	for name, values := range want.header {
-		switch name {
-		case "Date", "Server", "Connection", "Keep-Alive", "Transfer-Encoding":
-			continue
-		}
-		if !slices.Equal(got.header[name], values) {
-			return name + ": " + strings.Join(got.header[name], ", ") + " instead of " + strings.Join(values, ", ")
-		}
-	}
-	return ""
+// observation returns what the client saw. Date is left out, because two requests may fall into different seconds.
+func (r response) observation() observation {
+	seen := observation{outcomesKey: strconv.Itoa(r.status), "response body": r.body}
+	seen.addFields("response field", fieldLines(r.header), false)
+	delete(seen, "response field date")
+	return seen
 }
 
 func truncate(text string) string { return text[:min(len(text), 200)] }

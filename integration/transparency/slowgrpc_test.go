@@ -1,10 +1,9 @@
-package clients
+package transparency
 
 import (
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -54,7 +53,7 @@ server.wait_for_termination()
 
 // Real gRPC servers limit keepalive pings. A call that takes more than a minute must still succeed.
 func TestClientsOfSlowGRPCServersGetResponses(t *testing.T) {
-	if os.Getenv("SLIMFAAS_FULL") != "1" {
+	if !isFullSize {
 		t.Skip("it takes more than a minute: SLIMFAAS_FULL=1")
 	}
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -80,7 +79,7 @@ func TestClientsOfSlowGRPCServersGetResponses(t *testing.T) {
 	for name, address := range addressByFunction {
 		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {tcp: true}\n", name, address)
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: manifest.String()})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Programs: basePrograms, Functions: manifest.String()})
 	for name := range addressByFunction {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

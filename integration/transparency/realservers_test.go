@@ -1,4 +1,4 @@
-package servers
+package transparency
 
 import (
 	"testing"
@@ -8,13 +8,15 @@ import (
 // serverTest is a subtest together with the server that it runs against.
 type serverTest struct {
 	name   string
-	server server
-	run    func(t *testing.T, s stack, function string)
+	server realServer
+	run    func(t *testing.T, s serverStack, function string)
 }
 
-// TestOrdinaryServers runs all subtests in parallel on one stack, because the servers are mostly idle.
+// TestOrdinaryServers puts SlimFaas in front of gunicorn, uvicorn, and the built-in servers of Python, Node, PHP and
+// Java. It must do as well as the best of a direct connection, Go's ReverseProxy and nginx. All subtests run in
+// parallel on one stack, because the servers are mostly idle.
 func TestOrdinaryServers(t *testing.T) {
-	nodeServer := server{
+	nodeServer := realServer{
 		name:           "patient",
 		versionCommand: "node --version",
 		debianPackage:  "nodejs",
@@ -33,15 +35,19 @@ func TestOrdinaryServers(t *testing.T) {
 		{"few POSTs fail when gunicorn recycles workers",
 			recyclingServer("replaced-posts"), testFewPOSTsFailOnWorkerRecycling},
 		{"concurrent calls to a serial server", serialServer("one-awake"),
-			func(t *testing.T, s stack, function string) { testConcurrentCallsToSerialServer(t, s, function, true) }},
+			func(t *testing.T, s serverStack, function string) {
+				testConcurrentCallsToSerialServer(t, s, function, true)
+			}},
 		{"concurrent calls to a sleeping serial server", serialServer("one-asleep"),
-			func(t *testing.T, s stack, function string) { testConcurrentCallsToSerialServer(t, s, function, false) }},
+			func(t *testing.T, s serverStack, function string) {
+				testConcurrentCallsToSerialServer(t, s, function, false)
+			}},
 		{"async calls survive 429", rateLimitedServer, testAsyncCallsSurvive429},
-		{"async burst succeeds", serialServer("one-async"), func(t *testing.T, s stack, function string) {
+		{"async burst succeeds", serialServer("one-async"), func(t *testing.T, s serverStack, function string) {
 			testAsyncBurstSucceeds(t, s, function, "/slow", true, pickSize(40, 200))
 		}},
 		{"async burst succeeds after a cold start", serialServer("one-async-asleep"), func(
-			t *testing.T, s stack, function string,
+			t *testing.T, s serverStack, function string,
 		) {
 			testAsyncBurstSucceeds(t, s, function, "/slow", false, pickSize(40, 200))
 		}},
@@ -49,20 +55,20 @@ func TestOrdinaryServers(t *testing.T) {
 		{"request targets are unchanged", serialServer("targets"), testTargetsUnchanged},
 		{"parity with other proxies", parityServer, testParityWithOtherProxies},
 	}
-	if fullSize {
+	if isFullSize {
 		tests = append(tests, serverTest{"CallerIdleTimeout allows longer pauses", longIdleServer,
-			func(t *testing.T, s stack, function string) {
+			func(t *testing.T, s serverStack, function string) {
 				testCallerPauses(t, allEndpoints(t, s, function), 75*time.Second)
 			}})
 	}
 	for _, s := range commonServers {
 		tests = append(tests, serverTest{s.name + " responses are unchanged", s, testResponsesUnchanged})
 	}
-	var servers []server
+	var servers []realServer
 	for _, test := range tests {
 		servers = append(servers, test.server)
 	}
-	s := startStack(t, servers...)
+	s := startServerStack(t, servers...)
 	t.Run("side by side", func(t *testing.T) { // makes the parallel subtests finish before the stack stops
 		for _, test := range tests {
 			t.Run(test.name, func(t *testing.T) {

@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	"bufio"
@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,11 +20,11 @@ import (
 )
 
 // testEarlyResponses covers a function that responds before the request body has arrived, as it might for an
-// expired session. The next request on the same connection must be unaffected. SLIMFAAS_FULL=1 (make chaos)
+// expired session. The next request on the same connection must be unaffected. The full size
 // raises the number of rounds to 1,000.
-func testEarlyResponses(t *testing.T, fx *fixture) {
+func testEarlyResponses(t *testing.T, st *clientStack) {
 	rounds := 100
-	if os.Getenv("SLIMFAAS_FULL") == "1" {
+	if isFullSize {
 		rounds = 1000
 	}
 	for _, bodySize := range []int{10, 100_000, 1 << 20} {
@@ -33,8 +32,8 @@ func testEarlyResponses(t *testing.T, fx *fixture) {
 			"without another proxy": checkEarlyResponsesOnOneConnection, "through a Go proxy": checkEarlyResponsesBehindProxy,
 		} {
 			t.Run(fmt.Sprintf("%d bytes %s", bodySize, name), func(t *testing.T) {
-				check(t, fx.apps["app"].address, "", bodySize, rounds)
-				check(t, fx.edgeAddress, "/function/app", bodySize, rounds)
+				check(t, st.apps["app"].address, "", bodySize, rounds)
+				check(t, st.edgeAddress, "/function/app", bodySize, rounds)
 			})
 		}
 	}
@@ -165,11 +164,11 @@ func checkEarlyResponsesBehindProxy(t *testing.T, address, pathPrefix string, bo
 
 // testIdleConnectionStaysOpen checks that the edge does not close an idle connection before a load balancer
 // does. Load balancers keep theirs for a minute (AWS) or longer.
-func testIdleConnectionStaysOpen(t *testing.T, fx *fixture) {
-	if os.Getenv("SLIMFAAS_FULL") != "1" {
+func testIdleConnectionStaysOpen(t *testing.T, st *clientStack) {
+	if !isFullSize {
 		t.Skip("it takes more than a minute: SLIMFAAS_FULL=1")
 	}
-	conn, err := net.Dial("tcp", fx.edgeAddress)
+	conn, err := net.Dial("tcp", st.edgeAddress)
 	if err != nil {
 		t.Fatal(err)
 	}

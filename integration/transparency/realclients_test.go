@@ -1,6 +1,4 @@
-// Package clients tests SlimFaas with third-party clients and with unusual but valid requests. Each request
-// is sent both directly to the function and through SlimFaas, and both must produce the expected response.
-package clients
+package transparency
 
 import (
 	"errors"
@@ -41,26 +39,26 @@ var functionAnnotations = map[string]map[string]string{
 
 const testAPIKey = "key-of-a-friend-0123456789"
 
-// fixture is a running SlimFaas stack with one testApp per function.
-type fixture struct {
+// A clientStack is a running SlimFaas with one webApp per function.
+type clientStack struct {
 	cluster         *cluster.Cluster
-	apps            map[string]*testApp
+	apps            map[string]*webApp
 	edgeAddress     string // host:port of the edge, the reverse proxy of SlimFaas
 	externalAddress string // the edge on a non-loopback address; empty if the machine has none
 }
 
-func newFixture(t *testing.T) *fixture {
+func startClientStack(t *testing.T) *clientStack {
 	t.Helper()
-	fx := &fixture{apps: map[string]*testApp{}}
+	st := &clientStack{apps: map[string]*webApp{}}
 	var manifest strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(functionAnnotations)) {
 		if name == "site" {
-			fx.apps[name] = fx.apps["app"]
+			st.apps[name] = st.apps["app"]
 		} else {
-			fx.apps[name] = startApp(t, name)
+			st.apps[name] = startWebApp(t, name)
 		}
 		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {path: /health}\n    annotations:\n"+
-			"      SlimFaas/Function: \"true\"\n", name, fx.apps[name].address)
+			"      SlimFaas/Function: \"true\"\n", name, st.apps[name].address)
 		for key, value := range functionAnnotations[name] {
 			fmt.Fprintf(&manifest, "      SlimFaas/%s: %q\n", key, value)
 		}
@@ -69,46 +67,48 @@ func newFixture(t *testing.T) *fixture {
 	if err := os.WriteFile(keysFile, []byte("friend "+testAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	fx.cluster = cluster.Start(t, cluster.Options{
+	st.cluster = cluster.Start(t, cluster.Options{
 		Queues:    1,
+		Programs:  basePrograms,
 		Functions: manifest.String(),
 		Env: []string{
 			fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keysFile,
 			"EDGE_TRUSTED_PROXIES=" + trustedProxy,
 		},
 	})
-	fx.edgeAddress = strings.TrimPrefix(fx.cluster.URL(0), "http://")
+	st.edgeAddress = strings.TrimPrefix(st.cluster.URL(0), "http://")
 	if address := cluster.ExternalAddress(t); address != "" {
-		_, port, _ := net.SplitHostPort(fx.edgeAddress)
-		fx.externalAddress = net.JoinHostPort(address, port)
+		_, port, _ := net.SplitHostPort(st.edgeAddress)
+		st.externalAddress = net.JoinHostPort(address, port)
 	}
-	return fx
+	return st
 }
 
-// TestClients first runs the raw request cases, which are quick, in sequence. It then runs the real clients a
-// few at a time, because some are large programs that would starve the stack on a small machine.
+// TestClients sends unusual but valid requests, and runs third-party clients, both directly and through SlimFaas. The
+// raw requests are quick, and run in sequence. The clients run a few at a time, because some are large programs that
+// would starve the stack on a small machine.
 func TestClients(t *testing.T) {
-	fx := newFixture(t)
+	st := startClientStack(t)
 	for group, requests := range map[string][]requestCase{
 		"upgrades": upgradeCases, "versions": protocolCases, "methods": methodCases, "limits": limitCases,
 		"names": hostAndPathCases, "origins": corsCases, "hooks": webhookCases,
 	} {
 		for _, tc := range requests {
-			t.Run(group+"/"+tc.name, func(t *testing.T) { tc.run(t, fx) })
+			t.Run(group+"/"+tc.name, func(t *testing.T) { tc.run(t, st) })
 		}
 	}
 	t.Run("sync calls, async calls and events get the same headers", func(t *testing.T) {
-		testCallTypesGetSameHeaders(t, fx)
+		testCallTypesGetSameHeaders(t, st)
 	})
-	clientTests := map[string]func(*testing.T, *fixture){
+	clientTests := map[string]func(*testing.T, *clientStack){
 		"browser": testBrowser, "early responses": testEarlyResponses, "async request paths": testAsyncRequestPaths,
 		"an idle connection": testIdleConnectionStaysOpen,
 	}
 	for name, toolTest := range toolTests {
-		clientTests[name] = func(t *testing.T, fx *fixture) { runTool(t, fx, toolTest) }
+		clientTests[name] = func(t *testing.T, st *clientStack) { runTool(t, st, toolTest) }
 	}
 	for _, p := range clientPrograms {
-		clientTests[p.name] = func(t *testing.T, fx *fixture) { runProgram(t, fx, p.command, p.env, p.skipReason) }
+		clientTests[p.name] = func(t *testing.T, st *clientStack) { testLibrary(t, st, p.command, p.env, p.skipReason) }
 	}
 	semaphore := make(chan struct{}, 3)
 	t.Run("client", func(t *testing.T) { // makes the parallel subtests finish before the cluster stops
@@ -117,7 +117,7 @@ func TestClients(t *testing.T) {
 				t.Parallel()
 				semaphore <- struct{}{}
 				defer func() { <-semaphore }()
-				run(t, fx)
+				run(t, st)
 			})
 		}
 	})
@@ -125,7 +125,7 @@ func TestClients(t *testing.T) {
 
 // testAsyncRequestPaths checks the path under which async calls and events reach a function. An application
 // with a base path gets the same prefix as for sync calls, and a webhook keeps its original path.
-func testAsyncRequestPaths(t *testing.T, fx *fixture) {
+func testAsyncRequestPaths(t *testing.T, st *clientStack) {
 	for _, tc := range []struct {
 		host, path            string
 		status                int
@@ -137,7 +137,7 @@ func testAsyncRequestPaths(t *testing.T, fx *fixture) {
 		{"", "/publish-event/based/event", 204, "based", "> POST /function/based/event"},
 		{"hooks.example.com", "/hooks/later?x", 202, "hooks", "> POST /hooks/later?x"},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, fx.cluster.URL(0)+tc.path,
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, st.cluster.URL(0)+tc.path,
 			strings.NewReader("hello"))
 		if err != nil {
 			t.Fatal(err)
@@ -153,7 +153,7 @@ func testAsyncRequestPaths(t *testing.T, fx *fixture) {
 			continue
 		}
 		if err := cluster.Await(t.Context(), 20*time.Second, func() error {
-			if !fx.apps[tc.function].hasReceived(tc.wantLoggedRequestLine, "> body of 5, <nil>") {
+			if !st.apps[tc.function].hasReceived(tc.wantLoggedRequestLine, "> body of 5, <nil>") {
 				return errors.New("request not received")
 			}
 			return nil

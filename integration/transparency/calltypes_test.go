@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	"bufio"
@@ -22,9 +22,9 @@ import (
 // (EDGE_TRUSTED_PROXIES).
 const trustedProxy = "127.0.0.3"
 
-// unusualRequests are requests that HTTP implementations tend to treat differently. target is appended to the
+// ambiguousRequests are requests that HTTP implementations tend to treat differently. target is appended to the
 // route of the function or event, and fields holds additional header fields.
-var unusualRequests = []struct{ target, fields, body string }{
+var ambiguousRequests = []struct{ target, fields, body string }{
 	// Paths and queries.
 	{"", "", ""},
 	{"/", "", ""},
@@ -101,16 +101,16 @@ var unusualRequests = []struct{ target, fields, body string }{
 // testCallTypesGetSameHeaders checks that a function receives the same request line and header whether a
 // request is sent as a sync call, an async call or an event. The fields listed in docs/guides/sync-calls.md are
 // exempt.
-func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
+func testCallTypesGetSameHeaders(t *testing.T, st *clientStack) {
 	ignoredHeaders := documentedDifferences(t)
 	routes := []string{"function/app", "async-function/app", "publish-event/odd"}
 	for _, sourceIP := range []string{"127.0.0.2", trustedProxy} {
-		statuses := make([][3]int, len(unusualRequests))
+		statuses := make([][3]int, len(ambiguousRequests))
 		caseID := func(i, routeIndex int) string { return fmt.Sprintf("%s/%d/%d", sourceIP, i, routeIndex) }
-		for i, tc := range unusualRequests {
+		for i, tc := range ambiguousRequests {
 			for routeIndex, route := range routes {
 				fields := "SlimFaas-Api-Key: " + testAPIKey + "\r\n" + strings.ReplaceAll(tc.fields, "{from}", sourceIP)
-				status, err := sendRaw(sourceIP, fx.edgeAddress,
+				status, err := sendRaw(sourceIP, st.edgeAddress,
 					"POST /"+route+tc.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+caseID(i, routeIndex)+"\r\n"+fields, tc.body)
 				if err != nil {
 					t.Fatalf("sending %q to /%s: %v", tc, route, err)
@@ -118,7 +118,7 @@ func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 				statuses[i][routeIndex] = status
 			}
 		}
-		for i, tc := range unusualRequests {
+		for i, tc := range ambiguousRequests {
 			var receivedHeaders [3][]string
 			for routeIndex, route := range routes {
 				if statuses[i][routeIndex] >= 300 {
@@ -126,7 +126,7 @@ func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
 					continue
 				}
 				if err := cluster.Await(t.Context(), 30*time.Second, func() (err error) {
-					receivedHeaders[routeIndex], err = fx.apps["app"].recordedHeader(caseID(i, routeIndex), ignoredHeaders)
+					receivedHeaders[routeIndex], err = st.apps["app"].recordedHeader(caseID(i, routeIndex), ignoredHeaders)
 					return err
 				}); err != nil {
 					t.Fatalf("waiting for the application to receive %q through /%s: %v", tc, route, err)
@@ -166,7 +166,7 @@ func documentedDifferences(t *testing.T) map[string]bool {
 }
 
 // recordedHeader returns the dump of the request whose X-Case field is id, without the ignored fields.
-func (a *testApp) recordedHeader(id string, ignoredHeaders map[string]bool) ([]string, error) {
+func (a *webApp) recordedHeader(id string, ignoredHeaders map[string]bool) ([]string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, dump := range a.requestDumps {

@@ -1,4 +1,4 @@
-package servers
+package transparency
 
 import (
 	"bufio"
@@ -20,7 +20,7 @@ import (
 
 // testTimeoutDoesNotInterruptSlowStreams checks that HttpTimeout limits only how long a function may be silent before
 // it responds. A streamed response or an upload may take longer.
-func testTimeoutDoesNotInterruptSlowStreams(t *testing.T, s stack, function string) {
+func testTimeoutDoesNotInterruptSlowStreams(t *testing.T, s serverStack, function string) {
 	s.wakeReplica(t, function)
 	chunkCount := pickSize(50, 240) // one every 100 ms, for longer than the function's HttpTimeout of 4 s
 	t.Run("a stream", func(t *testing.T) {
@@ -64,7 +64,7 @@ var unusualTargets = []string{"/a;b=c", "/caf\xc3\xa9", "/caf\xe9", "/a%2Fb", "/
 	"/x?q=a;b&c=50%&d=%zz&e=\xe9|\"<>"}
 
 // testTargetsUnchanged checks that request targets arrive byte for byte, in sync and async calls.
-func testTargetsUnchanged(t *testing.T, s stack, function string) {
+func testTargetsUnchanged(t *testing.T, s serverStack, function string) {
 	s.wakeReplica(t, function)
 	address := strings.TrimPrefix(s.URL(0), "http://")
 	for _, routePrefix := range []string{"function", "async-function"} {
@@ -109,7 +109,7 @@ func testTargetsUnchanged(t *testing.T, s stack, function string) {
 }
 
 // testNoContentTypeAdded checks that a response without Content-Type does not gain one.
-func testNoContentTypeAdded(t *testing.T, s stack, function string) {
+func testNoContentTypeAdded(t *testing.T, s serverStack, function string) {
 	got, err := doRequest(t, http.MethodGet, s.functionURL(function)+"/", nil)
 	if contentType, present := got.header["Content-Type"]; err != nil || got.status != http.StatusOK || present {
 		t.Errorf("response = %d, %v with Content-Type %q, want 200 without a Content-Type", got.status, err, contentType)
@@ -118,7 +118,7 @@ func testNoContentTypeAdded(t *testing.T, s stack, function string) {
 
 // testLongLogLine checks that a function can print 3 MB without a line break, keeps serving, and has the line
 // logged.
-func testLongLogLine(t *testing.T, s stack, function string) {
+func testLongLogLine(t *testing.T, s serverStack, function string) {
 	for _, path := range []string{"/loud", "/after"} {
 		got, err := doRequest(t, http.MethodGet, s.functionURL(function)+path, nil)
 		if err != nil || got.status != http.StatusOK {
@@ -134,7 +134,7 @@ func testLongLogLine(t *testing.T, s stack, function string) {
 }
 
 // testEarlyHints checks that two 103 responses are forwarded before the 200.
-func testEarlyHints(t *testing.T, s stack, function string) {
+func testEarlyHints(t *testing.T, s serverStack, function string) {
 	var links []string
 	on1xx := func(code int, header textproto.MIMEHeader) error {
 		links = append(links, fmt.Sprint(code, " ", header.Get("Link")))

@@ -1,4 +1,4 @@
-package servers
+package transparency
 
 import (
 	"encoding/json"
@@ -11,8 +11,8 @@ import (
 )
 
 // recyclingServer returns a gunicorn whose workers exit after 50 requests, closing all their connections.
-func recyclingServer(name string) server {
-	return server{
+func recyclingServer(name string) realServer {
+	return realServer{
 		name:           name,
 		versionCommand: "gunicorn --version",
 		debianPackage:  "gunicorn",
@@ -22,8 +22,8 @@ func recyclingServer(name string) server {
 }
 
 // serialServer returns a server that handles one request at a time.
-func serialServer(name string) server {
-	return server{
+func serialServer(name string) realServer {
+	return realServer{
 		name:           name,
 		versionCommand: python + " --version",
 		debianPackage:  "python3",
@@ -71,7 +71,7 @@ func sendLoad(t *testing.T, method, url string, requestCount, callers int) loadR
 }
 
 // testGETsSurviveWorkerRecycling checks that every GET succeeds while the server replaces its workers.
-func testGETsSurviveWorkerRecycling(t *testing.T, s stack, function string) {
+func testGETsSurviveWorkerRecycling(t *testing.T, s serverStack, function string) {
 	requestCount := pickSize(800, 10_000)
 	s.wakeReplica(t, function)
 	result := sendLoad(t, http.MethodGet, s.functionURL(function)+"/", requestCount, 8)
@@ -84,7 +84,7 @@ func testGETsSurviveWorkerRecycling(t *testing.T, s stack, function string) {
 // testFewPOSTsFailOnWorkerRecycling allows a few failures when the first gunicorn worker exits, because a
 // POST must not be retried. SlimFaas then knows that this server drops connections, and no further POSTs may
 // fail.
-func testFewPOSTsFailOnWorkerRecycling(t *testing.T, s stack, function string) {
+func testFewPOSTsFailOnWorkerRecycling(t *testing.T, s serverStack, function string) {
 	requestCount := pickSize(800, 10_000)
 	s.wakeReplica(t, function)
 	result := sendLoad(t, http.MethodPost, s.functionURL(function)+"/", requestCount, 8)
@@ -94,7 +94,7 @@ func testFewPOSTsFailOnWorkerRecycling(t *testing.T, s stack, function string) {
 	case result.statuses[http.StatusOK]+result.statuses[http.StatusBadGateway] != requestCount:
 		t.Errorf("statuses of %d POSTs = %v, want only 200 and 502", requestCount, result.statuses)
 	case failureCount > 10 ||
-		fullSize && failureCount > 0 && result.failureOffsets[failureCount-1]-result.failureOffsets[0] > time.Second:
+		isFullSize && failureCount > 0 && result.failureOffsets[failureCount-1]-result.failureOffsets[0] > time.Second:
 		t.Errorf("%d of %d POSTs failed, after %v; at most ten may, all within a second",
 			failureCount, requestCount, result.failureOffsets)
 	}
@@ -102,7 +102,7 @@ func testFewPOSTsFailOnWorkerRecycling(t *testing.T, s stack, function string) {
 
 // testConcurrentCallsToSerialServer checks that a burst of calls to a server that handles one at a time all
 // succeed.
-func testConcurrentCallsToSerialServer(t *testing.T, s stack, function string, wakeFirst bool) {
+func testConcurrentCallsToSerialServer(t *testing.T, s serverStack, function string, wakeFirst bool) {
 	if wakeFirst {
 		s.wakeReplica(t, function)
 	}
@@ -119,7 +119,7 @@ func testConcurrentCallsToSerialServer(t *testing.T, s stack, function string, w
 // testAsyncBurstSucceeds submits requestCount async calls at once, checks that all succeed, and returns how
 // long they took.
 func testAsyncBurstSucceeds(
-	t *testing.T, s stack, function, path string, wakeFirst bool, requestCount int,
+	t *testing.T, s serverStack, function, path string, wakeFirst bool, requestCount int,
 ) (elapsed time.Duration) {
 	if wakeFirst {
 		s.wakeReplica(t, function)
@@ -164,10 +164,10 @@ func testAsyncBurstSucceeds(
 
 // testAsyncCallsSurvive429 uses a function that handles two calls at once and responds with 429 to more. All
 // async calls must succeed. At full size they may take at most 30 % longer than two sequential callers would.
-func testAsyncCallsSurvive429(t *testing.T, s stack, function string) {
+func testAsyncCallsSurvive429(t *testing.T, s serverStack, function string) {
 	requestCount := pickSize(30, 1000)
 	elapsed := testAsyncBurstSucceeds(t, s, function, "/busy", true, requestCount)
-	if idealDuration := time.Duration(requestCount) * 50 * time.Millisecond / 2; fullSize &&
+	if idealDuration := time.Duration(requestCount) * 50 * time.Millisecond / 2; isFullSize &&
 		elapsed > idealDuration*13/10 {
 		t.Errorf("it took %v, and two callers need %v", elapsed, idealDuration)
 	}

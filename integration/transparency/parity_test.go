@@ -1,4 +1,4 @@
-package servers
+package transparency
 
 import (
 	"bufio"
@@ -23,13 +23,13 @@ import (
 const viaSlimFaas = "through SlimFaas"
 
 // allEndpoints returns the reference endpoints of a function and its endpoint through SlimFaas.
-func allEndpoints(t *testing.T, s stack, function string) []endpoint {
-	return append(referenceEndpoints(t, s.wakeReplica(t, function)), endpoint{viaSlimFaas, s.functionURL(function)})
+func allEndpoints(t *testing.T, s serverStack, function string) []namedURL {
+	return append(referenceEndpoints(t, s.wakeReplica(t, function)), namedURL{viaSlimFaas, s.functionURL(function)})
 }
 
 // testParityWithOtherProxies checks that what works through nginx or httputil.ReverseProxy also works through
 // SlimFaas.
-func testParityWithOtherProxies(t *testing.T, s stack, function string) {
+func testParityWithOtherProxies(t *testing.T, s serverStack, function string) {
 	endpoints := allEndpoints(t, s, function)
 	t.Run("duplicate chunked encoding", func(t *testing.T) {
 		checkEndpoints(t, endpoints, func(url string) error {
@@ -49,7 +49,7 @@ func testParityWithOtherProxies(t *testing.T, s stack, function string) {
 
 // checkEndpoints runs check against all endpoints concurrently. Only a failure through SlimFaas fails the
 // test; the other results are logged for comparison.
-func checkEndpoints(t *testing.T, endpoints []endpoint, check func(url string) error) {
+func checkEndpoints(t *testing.T, endpoints []namedURL, check func(url string) error) {
 	t.Helper()
 	results := make([]error, len(endpoints))
 	durations := make([]time.Duration, len(endpoints))
@@ -87,7 +87,7 @@ func expectOK(got response, err error, want string) error {
 
 // testCallerPauses checks that a caller may pause during an upload, as a piped database dump does, and during
 // a download, as a music player does.
-func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
+func testCallerPauses(t *testing.T, endpoints []namedURL, pause time.Duration) {
 	t.Run("an upload pauses", func(t *testing.T) {
 		t.Parallel()
 		const halfBodyBytes = 400_000
@@ -136,7 +136,7 @@ func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
 
 // testLocalhostAddresses checks that "localhost" works both for clients that resolve it to 127.0.0.1 and for
 // those that resolve it only to ::1. The server itself listens only on 127.0.0.1.
-func testLocalhostAddresses(t *testing.T, endpoints []endpoint) {
+func testLocalhostAddresses(t *testing.T, endpoints []namedURL) {
 	if !hasIPv6() {
 		t.Skip("this machine has no IPv6")
 	}
@@ -163,7 +163,7 @@ func testLocalhostAddresses(t *testing.T, endpoints []endpoint) {
 // testReasonPhraseAndHeaderCase uses a function that responds with `401 Token expired`, and header names with
 // non-canonical case. nginx preserves both but drops api_key. SlimFaas must behave like a direct connection
 // or like httputil.ReverseProxy.
-func testReasonPhraseAndHeaderCase(t *testing.T, endpoints []endpoint) {
+func testReasonPhraseAndHeaderCase(t *testing.T, endpoints []namedURL) {
 	results := map[string]string{}
 	for _, ep := range endpoints {
 		text, err := probeHeaderCase(t, ep.url, "/words", "SOAPAction: a\r\napi_key: b\r\n")

@@ -1,4 +1,4 @@
-package clients
+package transparency
 
 import (
 	_ "embed"
@@ -6,27 +6,22 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
-
-	"github.com/slimfaas/slimfaas/integration/internal/child"
 )
 
-//go:embed testdata/page.html
+//go:embed testdata/clients/page.html
 var crossOriginPage string
 
-//go:embed testdata/own.html
+//go:embed testdata/clients/own.html
 var sameOriginPage string
 
 // testBrowser checks in Chromium that another website reads only what an application allows it, that a page on
 // localhost reads the rest too, and that an application's own page can open a WebSocket.
-func testBrowser(t *testing.T, fx *fixture) {
-	binary, err := exec.LookPath("chromium")
-	if err != nil {
+func testBrowser(t *testing.T, st *clientStack) {
+	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("chromium is not installed (apt-get install chromium)")
 	}
 	// The test pages run their checks in JavaScript and POST the results as text to pageServer.
@@ -41,44 +36,20 @@ func testBrowser(t *testing.T, fx *fixture) {
 		reports <- string(report)
 	}))
 	defer pageServer.Close()
-	_, edgePort, _ := strings.Cut(fx.edgeAddress, ":")
-	_, appPort, _ := strings.Cut(fx.apps["app"].address, ":")
+	_, edgePort, _ := strings.Cut(st.edgeAddress, ":")
+	_, appPort, _ := strings.Cut(st.apps["app"].address, ":")
 	_, pagePort, _ := strings.Cut(pageServer.Listener.Addr().String(), ":")
 	pageURL := "http://page.example.org:" + pagePort + "/?" + url.Values{
 		"report": {"http://page.example.org:" + pagePort + "/report"},
 		"app": {"http://edge.example.com:" + edgePort + "/function/app", "http://app.example.com:" + edgePort,
 			"http://app.example.com:" + appPort},
-		"keyed": {"http://" + fx.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
-		"async": {"http://" + fx.edgeAddress + "/async-function/app/from-a-page"},
+		"keyed": {"http://" + st.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
+		"async": {"http://" + st.edgeAddress + "/async-function/app/from-a-page"},
 		"then":  {"localhost"},
 		"own":   {"http://app.example.com:" + edgePort + "/page", "http://app.example.com:" + appPort + "/page"},
 	}.Encode()
 
-	args := []string{
-		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-		"--disable-component-update",
-		"--disable-sync", "--user-data-dir=" + t.TempDir(),
-		"--host-resolver-rules=MAP *.example.com 127.0.0.1, MAP *.example.org 127.0.0.1",
-		"--remote-debugging-port=0", // keeps Chromium running after the page has loaded
-	}
-	if os.Geteuid() == 0 {
-		args = append(args, "--no-sandbox") // required when running as root
-	}
-	var output strings.Builder
-	cmd := exec.CommandContext(t.Context(), binary, append(args, pageURL)...)
-	cmd.Stdout = &output
-	cmd.Stderr = &output
-	cmd.SysProcAttr = child.GroupAttr(syscall.SIGKILL)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the whole process group
-		_ = cmd.Wait()
-		if t.Failed() {
-			t.Logf("%.3000s", output.String())
-		}
-	}()
+	defer startChromium(t, pageURL)()
 	allowedByApp := func(pageHost string) string {
 		return strings.Repeat("with credentials and a preflight: 200 17 for http://"+pageHost+":"+pagePort+"\n", 3)
 	}
