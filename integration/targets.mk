@@ -131,9 +131,16 @@ timing: build $(BASE_BIN) ## test latency and memory limits without the race det
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./bench/timing,./...) | $(results)
 # A rolling upgrade from this commit must work. CHANGELOG.md names it too.
 LAST_RELEASE := b51776335
+# Queue nodes of this commit must be refused.
+TOO_OLD_RELEASE := 1c472de12
+too_old_queue := bin/base/queue-$(TOO_OLD_RELEASE)
+$(too_old_queue):
+	@tree=$$(mktemp -d) && trap 'rm -r "$$tree"' EXIT && git archive $(TOO_OLD_RELEASE) | tar -x -C "$$tree" && \
+	  cd "$$tree" && go build -o $(root)/$@ ./queue
 ifdef BASE
-upgrade: build $(BASE_BIN)
+upgrade: build $(BASE_BIN) $(too_old_queue)
 	@cd integration && SLIMFAAS_BIN=$(root)/bin SLIMFAAS_BASE_BIN=$(base_dir) \
+	  SLIMFAAS_TOO_OLD_QUEUE=$(root)/$(too_old_queue) \
 	  $(processes) -run '$(or $(RUN),.)' -v ./upgrade | $(results)
 else
 upgrade: ## upgrade from the last release or BASE=REF and roll back, under load; RUN=regexp

@@ -294,12 +294,10 @@ func (f *Follower) onDigest(msg []byte, _ string) {
 	}
 }
 
-// onDigestRequest replies to a new leader with this table's digest. SupportsPause tells the leader that this
-// release honors paused functions.
+// onDigestRequest replies to a new leader with this table's digest.
 func (f *Follower) onDigestRequest(_ []byte, reply string) {
 	d := f.Table.Digest()
 	d.Sender = f.Name
-	d.SupportsPause = true
 	if err := f.Bus.Respond(reply, d); err != nil {
 		f.Log.Debug("table digest reply not sent", "err", err) // the requester continues without it
 	}

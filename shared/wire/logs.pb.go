@@ -120,8 +120,6 @@ func (x *ReadLogRequest) GetTimestamps() bool {
 type ReadLogResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Text  []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"` // raw output; a chunk may end within a line or a UTF-8 sequence
-	// times_applied confirms since_unix_ns and timestamps. Without it, the edges of 1c472de12 refuse those options.
-	TimesApplied bool `protobuf:"varint,2,opt,name=times_applied,json=timesApplied,proto3" json:"times_applied,omitempty"`
 	// run_starts is set in the first message, if the orchestrator keeps successive runs of a process in one log.
 	RunStarts     *RunStarts `protobuf:"bytes,3,opt,name=run_starts,json=runStarts,proto3" json:"run_starts,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -163,13 +161,6 @@ func (x *ReadLogResponse) GetText() []byte {
 		return x.Text
 	}
 	return nil
-}
-
-func (x *ReadLogResponse) GetTimesApplied() bool {
-	if x != nil {
-		return x.TimesApplied
-	}
-	return false
 }
 
 func (x *ReadLogResponse) GetRunStarts() *RunStarts {
@@ -256,12 +247,11 @@ const file_logs_proto_rawDesc = "" +
 	"\rsince_unix_ns\x18\x06 \x01(\x03R\vsinceUnixNs\x12\x1e\n" +
 	"\n" +
 	"timestamps\x18\a \x01(\bR\n" +
-	"timestamps\"\x81\x01\n" +
+	"timestamps\"b\n" +
 	"\x0fReadLogResponse\x12\x12\n" +
-	"\x04text\x18\x01 \x01(\fR\x04text\x12#\n" +
-	"\rtimes_applied\x18\x02 \x01(\bR\ftimesApplied\x125\n" +
+	"\x04text\x18\x01 \x01(\fR\x04text\x125\n" +
 	"\n" +
-	"run_starts\x18\x03 \x01(\v2\x16.slimfaas.v1.RunStartsR\trunStarts\"w\n" +
+	"run_starts\x18\x03 \x01(\v2\x16.slimfaas.v1.RunStartsR\trunStartsJ\x04\b\x02\x10\x03\"w\n" +
 	"\tRunStarts\x12\x16\n" +
 	"\x06latest\x18\x01 \x01(\x03R\x06latest\x12\"\n" +
 	"\n" +

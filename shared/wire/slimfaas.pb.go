@@ -8361,14 +8361,13 @@ func (x *Probe) GetContains() string {
 // TableDigest is a checksum of the function table, sent every second and on request. hash is the sum, modulo 2^64, over
 // all records including deletions, of the FNV-1a-64 of (name, a zero byte, epoch and seq as 8 big-endian bytes each).
 type TableDigest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // highest version in the table
-	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	Hash          uint64                 `protobuf:"varint,3,opt,name=hash,proto3" json:"hash,omitempty"`
-	Leader        string                 `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`                        // the leading scaler's name; empty in a reply from an edge or queue node
-	LeaderApi     string                 `protobuf:"bytes,5,opt,name=leader_api,json=leaderApi,proto3" json:"leader_api,omitempty"` // where queue nodes pull from
-	Sender        string                 `protobuf:"bytes,6,opt,name=sender,proto3" json:"sender,omitempty"`
-	SupportsPause bool                   `protobuf:"varint,7,opt,name=supports_pause,json=supportsPause,proto3" json:"supports_pause,omitempty"` // in a reply to TableAsk: the sender honors FunctionRecord.paused_by
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Version   *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"` // highest version in the table
+	Count     uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	Hash      uint64                 `protobuf:"varint,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	Leader    string                 `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`                        // the leading scaler's name; empty in a reply from an edge or queue node
+	LeaderApi string                 `protobuf:"bytes,5,opt,name=leader_api,json=leaderApi,proto3" json:"leader_api,omitempty"` // where queue nodes pull from
+	Sender    string                 `protobuf:"bytes,6,opt,name=sender,proto3" json:"sender,omitempty"`
 	// namespaces are the Kubernetes namespaces that the leading scaler watches, or "*" for all.
 	Namespaces     []string         `protobuf:"bytes,8,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
 	HelperFailures []*HelperFailure `protobuf:"bytes,20,rep,name=helper_failures,json=helperFailures,proto3" json:"helper_failures,omitempty"` // only from the leading scaler; at most 20
@@ -8448,13 +8447,6 @@ func (x *TableDigest) GetSender() string {
 		return x.Sender
 	}
 	return ""
-}
-
-func (x *TableDigest) GetSupportsPause() bool {
-	if x != nil {
-		return x.SupportsPause
-	}
-	return false
 }
 
 func (x *TableDigest) GetNamespaces() []string {
@@ -12501,7 +12493,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bcontains\x18\x05 \x01(\tR\bcontains\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xed\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcc\x02\n" +
 	"\vTableDigest\x12.\n" +
 	"\aversion\x18\x01 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
@@ -12509,13 +12501,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1d\n" +
 	"\n" +
 	"leader_api\x18\x05 \x01(\tR\tleaderApi\x12\x16\n" +
-	"\x06sender\x18\x06 \x01(\tR\x06sender\x12%\n" +
-	"\x0esupports_pause\x18\a \x01(\bR\rsupportsPause\x12\x1e\n" +
+	"\x06sender\x18\x06 \x01(\tR\x06sender\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\b \x03(\tR\n" +
 	"namespaces\x12C\n" +
 	"\x0fhelper_failures\x18\x14 \x03(\v2\x1a.slimfaas.v1.HelperFailureR\x0ehelperFailures\x12)\n" +
-	"\x10platform_failure\x18d \x01(\tR\x0fplatformFailure\";\n" +
+	"\x10platform_failure\x18d \x01(\tR\x0fplatformFailureJ\x04\b\a\x10\b\";\n" +
 	"\rHelperFailure\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"9\n" +

@@ -25,8 +25,6 @@ const (
 	// and queue nodes, every second. The next digest replaces a lost one.
 	SubjectDigest = "slimfaas.table.digest"
 	// SubjectDigestRequest carries a new leading scaler's request for the digests of edges and queue nodes.
-	// A leader of the previous release also sends it before it pauses a function, and refuses the pause unless
-	// every program, including each scaler, replies that it supports pauses.
 	SubjectDigestRequest = "slimfaas.table.ask"
 	// SubjectLoad carries an edge's load, and the replicas that refuse connections, to all scalers and to
 	// edges whose dashboard is open. Changes are sent every second, and a full report every 5 s repairs

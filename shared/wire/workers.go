@@ -10,10 +10,6 @@ const (
 	// workers, because the queue has not listed them yet. It is named like the record of a job, which no release takes
 	// for a function.
 	WorkersUnknownRecord = "job//workers-unknown"
-	// WorkerSupportSuffix marks an edge that can call workers. The edge appends it to its incarnation, the
-	// unique ID of its process. The queue stores the incarnations of all edges, so whichever node leads it
-	// can tell that every edge supports workers. A leader of the previous release refuses workers otherwise.
-	WorkerSupportSuffix = "-w"
 	// MaxWorkerChanges is how many connected workers an edge may report to the queue in one request, and how
 	// many disconnected ones.
 	MaxWorkerChanges = 512

@@ -118,9 +118,8 @@ type connection struct {
 // New returns a Deliverer with a new incarnation ID; see Incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
-		// The suffix tells the queue that this edge can deliver calls to workers.
 		opts:                  opts,
-		incarnation:           uuid.New().String() + wire.WorkerSupportSuffix,
+		incarnation:           uuid.New().String(),
 		transport:             storedrequest.Transport{Upstream: opts.Transport},
 		responseBudget:        storedrequest.NewBudget(math.MaxInt64, opts.MaxPayloadBytes, quota.Rule{Percent: 100}),
 		sessionOpened:         make(chan struct{}),

@@ -12,7 +12,6 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/program/settings"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -122,10 +121,6 @@ func TestIdempotencyKeyConflictsOnlyForSameCaller(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		leader := c.waitForLeader()
-		// CommonEncoding is the newest format of log entries that every node can read.
-		c.eventually("all nodes support the command encoding with callers", func() bool {
-			return leader.node.CommonEncoding() >= raftcmd.VersionWithCaller
-		})
 		client := c.clientAs("edge", leader)
 		submit := func(hash byte, caller string) (id []byte, r *wire.OpResult) {
 			op := acceptOp(newID(), "shop", "x")

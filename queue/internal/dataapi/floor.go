@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -30,20 +29,16 @@ func (s *Service) uncommittedSequenceFloor() uint64 {
 }
 
 // commitSequenceFloor proposes a command that raises the replicated counter to the node's sequence floor. It
-// waits until every member supports such a command, and retries until it succeeds or ctx ends. Each write
-// carries the floor as well, but that is not enough: if no write happens, the next leader may be a node that
-// was added after the restore and does not know the floor.
+// retries until it succeeds or ctx ends. Each write carries the floor as well, but that is not enough: if no write
+// happens, the next leader may be a node that was added after the restore and does not know the floor.
 func (s *Service) commitSequenceFloor(ctx context.Context) {
 	for floor := s.uncommittedSequenceFloor(); floor != 0; floor = s.uncommittedSequenceFloor() {
-		// Version2 is the command version that introduced SequenceFloor.
-		if s.allNodesSupport(datafsm.Version2) {
-			_, err := s.proposeCommands(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
-			if err == nil {
-				s.log.Info("ETags continue from a higher number after a restore or recovery", "floor", floor)
-				return
-			}
-			s.log.Debug("raising the sequence of ETags failed, retrying", "err", err)
+		_, err := s.proposeCommands(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
+		if err == nil {
+			s.log.Info("ETags continue from a higher number after a restore or recovery", "floor", floor)
+			return
 		}
+		s.log.Debug("raising the sequence of ETags failed, retrying", "err", err)
 		if !notify.Sleep(ctx, retryInterval) {
 			return
 		}

@@ -17,21 +17,17 @@ import (
 // writableNode is a localNode that accepts writes.
 type writableNode struct {
 	localNode
-	// commandVersion is the newest version of the /data commands that all simulated nodes support.
-	commandVersion uint8
 	// sequenceFloor is the number that new ETags must exceed, as after a restore.
 	sequenceFloor uint64
 }
 
-func (n *writableNode) KindVersion(string) uint8  { return n.commandVersion }
 func (n *writableNode) SequenceFloor() uint64     { return n.sequenceFloor }
 func (*writableNode) CallRejectionReason() string { return "" }
 func (*writableNode) AvailableBytes() int64       { return 1 << 40 }
 
 func newWritableService(capacity uint64) (*writableNode, *Service) {
 	node := &writableNode{
-		localNode:      localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}},
-		commandVersion: datafsm.Version2,
+		localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}},
 	}
 	return node, New(node, Limits{MaxBytes: capacity}, slog.New(slog.DiscardHandler))
 }
@@ -60,17 +56,11 @@ func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 	return results[0].IssuedID
 }
 
-// After a restore from a backup, new ETags must exceed the sequence floor. The floor applies only once every
-// queue node supports the command version that carries it.
-func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
+// After a restore from a backup, new ETags must exceed the sequence floor.
+func TestETagsExceedTheSequenceFloor(t *testing.T) {
 	t.Parallel()
 	node, s := newWritableService(1 << 20)
-	node.commandVersion = 1
 	node.sequenceFloor = 1000
-	if etag := writeValue(t, s, "a", 1); etag != 1 {
-		t.Errorf("with an older member, the ETag is %d, want 1", etag)
-	}
-	node.commandVersion = datafsm.Version2
 	for _, want := range []uint64{1001, 1002} {
 		if etag := writeValue(t, s, "a", 1); etag != want {
 			t.Errorf("the ETag is %d, want %d", etag, want)

@@ -98,12 +98,11 @@ func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
 			"does).")
 }
 
-// addEncoding stores the Content-Encoding with a file. While any queue node runs a release without support
-// for encodings, the encoding is dropped, as that node would do if it were the leader.
+// addEncoding stores the Content-Encoding with a file.
 func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 	encoding := string(r.GetContentEncoding())
 	// Only writes that store a file have a content type.
-	if w.GetContentType() == "" || encoding == "" || !r.service.allNodesSupport(datafsm.Version2) {
+	if w.GetContentType() == "" || encoding == "" {
 		return nil
 	}
 	if !isValidEncoding(encoding) {

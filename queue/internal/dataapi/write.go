@@ -42,7 +42,7 @@ func (s *Service) PrepareWrite(
 
 func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, error) {
 	// A table is one of the three collections of the API: sets, hashsets or files.
-	if err := r.checkTableSupported(readBarrier); err != nil {
+	if err := r.checkTable(); err != nil {
 		return nil, err
 	}
 	s, nowUnixMs := r.service, time.Now().UnixMilli()
@@ -54,19 +54,7 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	if err := r.addEncoding(write); err != nil {
 		return nil, err
 	}
-	// Version2 of the data commands adds SequenceFloor and KeepEnd, so they may be used only once all nodes
-	// support it. sequenceFloor, unless 0, is a minimum for the counter that ETags come from. A restore from
-	// a backup sets that counter back, and the floor keeps ETags from being issued twice.
-	var sequenceFloor uint64
-	if s.allNodesSupport(datafsm.Version2) {
-		sequenceFloor = s.uncommittedSequenceFloor()
-	} else if write.GetKeepEnd() { // ttlMode=create: keep the existing expiry time
-		if err := readBarrier(); err != nil { // a follower must redirect, not refuse
-			return nil, err
-		}
-		return nil, newProblemError(data.Unavailable(
-			"a queue node runs an older release, which does not support ttlMode. Finish the upgrade of the queue nodes."))
-	}
+	sequenceFloor := s.uncommittedSequenceFloor()
 	prepared := &PreparedWrite{request: r, contentBytes: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {

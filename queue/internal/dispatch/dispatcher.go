@@ -47,8 +47,6 @@ type RaftNode interface {
 	// Payload returns the stored request of the call with this sequence number.
 	Payload(seq uint64) ([]byte, error)
 	Term() uint64
-	// KindVersion returns the newest command version of a kind that every member can read, or 0.
-	KindVersion(kind string) uint8
 }
 
 // Table is this node's copy of the function table, the list of deployed functions with their settings and

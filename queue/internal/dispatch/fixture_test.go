@@ -63,7 +63,7 @@ func (fx *fixture) syncTable() {
 // callBack sends the callback for the call of an attempt.
 func (fx *fixture) callBack(att *attempt, success bool) {
 	report := CallbackReport(att.ID, att.Function, success)
-	if command, _ := fx.assigner.prepareReport(fx.machine, report, true, fx.now); command != nil {
+	if command, _ := fx.assigner.prepareReport(fx.machine, report, fx.now); command != nil {
 		fx.commit(command)
 	}
 }

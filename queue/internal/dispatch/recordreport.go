@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/fsm/worker"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -14,12 +13,11 @@ import (
 // that waits for a retry. A failure ends the attempt in progress.
 func (d *Dispatcher) PrepareReport(r Report) (command raftcmd.Command, err error) {
 	err = ErrNotLeading
-	canMarkSucceeded := d.config.Raft.KindVersion(worker.Kind.Name) > 0
 	d.config.Raft.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if d.assigner != nil {
-			command, err = d.assigner.prepareReport(m, r, canMarkSucceeded, time.Now())
+			command, err = d.assigner.prepareReport(m, r, time.Now())
 		}
 	})
 	return command, err

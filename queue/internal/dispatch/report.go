@@ -38,11 +38,8 @@ func CallbackReport(id raftcmd.ID, function string, success bool) Report {
 	return r
 }
 
-// prepareReport implements Dispatcher.PrepareReport. canMarkSucceeded says whether every node knows the command
-// of that name.
-func (a *assigner) prepareReport(
-	m *fsm.Machine, r Report, canMarkSucceeded bool, now time.Time,
-) (raftcmd.Command, error) {
+// prepareReport implements Dispatcher.PrepareReport.
+func (a *assigner) prepareReport(m *fsm.Machine, r Report, now time.Time) (raftcmd.Command, error) {
 	call, exists := m.Call(r.ID)
 	switch {
 	case !exists || !call.IsUnfinishedAndAttempted(call.Function):
@@ -76,7 +73,7 @@ func (a *assigner) prepareReport(
 		finish = decideOutcome(now.UnixMilli(), policy, result)
 	}
 	switch {
-	case finish.Outcome == raftcmd.OutcomeSucceeded && canMarkSucceeded:
+	case finish.Outcome == raftcmd.OutcomeSucceeded:
 		return markSucceededCommand(r)
 	case att == nil:
 		return nil, ErrNoAttempt

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
 func TestResultsWaitForFunctionTable(t *testing.T) {
@@ -60,11 +59,7 @@ func TestSuccessCountsIfTimeoutIsCommittedFirst(t *testing.T) {
 	fx.respond(edge, fx.wantGrants(edge, 1, 0)[0], 202)
 	fx.proposeUntilIdle()
 	report := CallbackReport(ids[0], "f", true)
-	command, _ := fx.assigner.prepareReport(fx.machine, report, false, fx.now)
-	if _, ok := command.(raftcmd.Finish); !ok {
-		t.Errorf("command for older nodes is a %T, want raftcmd.Finish", command)
-	}
-	command, _ = fx.assigner.prepareReport(fx.machine, report, true, fx.now)
+	command, _ := fx.assigner.prepareReport(fx.machine, report, fx.now)
 	fx.advanceClock(30*time.Second, edge)
 	fx.commit(command)
 	if c := fx.getCall(ids[0]); c.State != fsm.Succeeded {

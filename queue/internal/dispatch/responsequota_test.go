@@ -16,7 +16,6 @@ type readOnlyRaftNode struct{ *fsm.Machine }
 
 func (l readOnlyRaftNode) View(read func(*fsm.Machine)) { read(l.Machine) }
 func (readOnlyRaftNode) Payload(uint64) ([]byte, error) { return nil, nil }
-func (readOnlyRaftNode) KindVersion(string) uint8       { return 0 }
 func (readOnlyRaftNode) Term() uint64                   { return 1 }
 func (readOnlyRaftNode) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, uint64, error) {
 	return nil, 0, nil

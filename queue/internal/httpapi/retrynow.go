@@ -10,10 +10,6 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ErrOlderNode means that some queue node could not apply the change.
-var ErrOlderNode = newRouteError(wire.Code_CODE_UNAVAILABLE, "Nothing was changed: a queue node runs an older "+
-	"release, or has not reported its release yet. Upgrade and start all queue nodes, then repeat the request.")
-
 // retryCalls gives an extra attempt to the call named by the id parameter, or to all of a function's calls that wait
 // for a retry.
 func (r request) retryCalls(ctx context.Context) (any, error) {

@@ -17,17 +17,12 @@ import (
 // unknownNamespace holds what an older release stored for a job that no longer exists. Kubernetes allows no such name.
 const unknownNamespace = "_unknown"
 
-func (s *Service) supportsBinding() bool {
-	return s.config.Node.KindVersion(jobfsm.Kind.Name) >= jobfsm.VersionNamespaces
-}
-
 // admitCatalog gives the jobs and schedules that a scaler publishes their stored names.
 func (s *Service) admitCatalog(ctx context.Context, catalog *wire.JobConfigure) error {
 	namespaces := catalog.GetNamespaces()
-	canBind := namespaces != nil && s.supportsBinding()
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
 		catalog.Binding = state.Config().GetBinding()
-		if catalog.GetBinding() == nil && canBind {
+		if catalog.GetBinding() == nil && namespaces != nil {
 			catalog.Binding = newBinding(state, catalog)
 		}
 	})

@@ -106,8 +106,7 @@ func (s *Service) alwaysCallsBack(function string) bool {
 // path. Like any call, it needs none if the function has no path rules.
 func (s *Service) callbackAttributes(function, path string) []byte {
 	entry, ok := s.config.Table.Get(function)
-	if !ok || entry.Spec == nil || len(entry.Spec.PathsStartWithVisibility) == 0 ||
-		s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionCallbackAttributes {
+	if !ok || entry.Spec == nil || len(entry.Spec.PathsStartWithVisibility) == 0 {
 		return nil
 	}
 	attributes := &wire.CallAttributes{Path: path}

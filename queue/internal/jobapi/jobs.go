@@ -84,9 +84,6 @@ func (s *Service) checkKeepFinished(cancel *wire.JobCancel) (refusal *wire.OpRes
 	if _, run := s.lookupCatalogAndRun(cancel.GetId()); run.GetState() >= wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 		return refusalf(wire.Code_CODE_CONFLICT, jobfsm.DetailAlreadyFinished)
 	}
-	if s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionKeepFinished {
-		return refusalf(wire.Code_CODE_UNAVAILABLE, "a queue node runs an older release; finish the upgrade of the queue")
-	}
 	return nil
 }
 
@@ -141,8 +138,6 @@ func (s *Service) admitRun(
 	return nil
 }
 
-const jobsUnsupportedDetail = "a queue node runs an older release that does not support jobs; upgrade all queue nodes"
-
 // jobCatalog returns the job configurations, in the form of the Configure change with which the leading
 // scaler published them, or nil if it has not yet.
 func (s *Service) jobCatalog() (catalog *wire.JobConfigure) {
@@ -159,10 +154,6 @@ func (s *Service) jobCatalog() (catalog *wire.JobConfigure) {
 // scaler publishes just before the jobs.
 func (s *Service) AwaitCatalog(ctx context.Context) {
 	const timeout, interval = time.Second, 10 * time.Millisecond
-	// KindVersion is 0 if some queue node does not support jobs.
-	if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
-		return
-	}
 	for startedAt := time.Now(); s.jobCatalog() == nil && time.Since(startedAt) < timeout && notify.Sleep(ctx, interval); {
 	}
 }
@@ -175,8 +166,6 @@ func (s *Service) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.
 	}
 	catalog = s.jobCatalog()
 	switch {
-	case s.config.Node.KindVersion(jobfsm.Kind.Name) == 0:
-		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, jobsUnsupportedDetail)
 	case catalog == nil:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE,
 			"no scaler has published the list of jobs yet; retry in a few seconds")
@@ -377,9 +366,6 @@ func (s *Service) ListJobs(ctx context.Context, r *wire.ListJobsRequest) (*wire.
 		resp.Unavailable = catalog.GetUnavailable()
 		if catalog == nil {
 			resp.Unavailable = "no scaler has published the list of jobs yet"
-		}
-		if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
-			resp.Unavailable = jobsUnsupportedDetail
 		}
 		schedules := statusSchedulesByJob(state)
 		for _, jobConfig := range catalog.GetJobs() {

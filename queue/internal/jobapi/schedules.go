@@ -38,10 +38,6 @@ func (s *Service) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 	// The optional key names a set of schedules, which a later put with the same key replaces as a whole.
 	key := put.GetKey()
 	put.Key = nil
-	// KindVersion is the newest version of the job commands that every cluster member can read.
-	if len(key) > 0 && s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionIdempotencyKeys {
-		key = nil // the result shows the caller that the key was ignored
-	}
 	// A key arrives as a hash. HashIdempotencyKey is called only for the length of one.
 	if (len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", ""))) || len(put.GetSchedules()) == 0 {
 		return refusalf(wire.Code_CODE_INVALID, "a schedule key must have 16 bytes and at least one schedule")

@@ -31,7 +31,6 @@ var scheduleID = []byte("0123456789abcdef")
 
 func (l *timeline) View(read func(*fsm.Machine)) { read(l.machine) }
 func (*timeline) CallRejectionReason() string    { return "" }
-func (*timeline) KindVersion(string) uint8       { return jobfsm.Kind.Version }
 
 func (l *timeline) Payload(seq uint64) ([]byte, error) { return l.payloads[seq], nil }
 

@@ -22,7 +22,6 @@ type Node interface {
 	View(read func(*fsm.Machine))
 	Payload(seq uint64) ([]byte, error)
 	CallRejectionReason() string
-	KindVersion(kind string) uint8
 }
 
 // Config configures a Service.

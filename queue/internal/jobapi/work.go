@@ -100,7 +100,7 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 	})
 	resp.Runs = slices.Concat(unknownActive, queued, requested)
 	slices.SortFunc(resp.Runs, compareRunOrder)
-	resp.CanBind = r.GetKnowsBinding() && resp.GetBinding() == nil && s.supportsBinding()
+	resp.CanBind = r.GetKnowsBinding() && resp.GetBinding() == nil
 	if needsShortNames {
 		for _, run := range resp.GetRuns() {
 			run.Job = job.ShortName(run.GetJob())

@@ -126,11 +126,9 @@ func (n *Node) stateClockAheadBy(wallNow time.Time) (aheadBy time.Duration) {
 	return aheadBy
 }
 
-// needsRewind reports whether the state's clock is ahead of wallNow and can be set back. That takes a
-// RewindClock log entry, so every member must be able to read this command.
+// needsRewind reports whether the state's clock is so far ahead of wallNow that it must be set back.
 func (n *Node) needsRewind(wallNow time.Time) bool {
-	// CommonEncoding is the newest version of the command encoding that every member can read.
-	return n.stateClockAheadBy(wallNow) > clockTolerance && n.CommonEncoding() >= raftcmd.VersionWithRewindClock
+	return n.stateClockAheadBy(wallNow) > clockTolerance
 }
 
 // rewindStateClock sets the state's clock back to wallNow. The caller checks the state to see whether it

@@ -35,7 +35,6 @@ func TestDataFormatCoversStateAndUnflushedEntries(t *testing.T) {
 			c.mustPropose([]raftcmd.Command{schedule.EncodeCommand(command)})
 		}
 		c.mustPropose(acceptCallCommands(1, nil))
-		eventually(t, "the node to support schedules", func() bool { return c.nodes[0].KindVersion("schedule") > 0 })
 		flush()
 		expect("a call", "1 4 []")
 		propose(&wire.CallScheduleCommand{Command: &wire.CallScheduleCommand_Add{Add: &wire.CallSchedule{Owner: "shop"}}})

@@ -139,6 +139,17 @@ func (n *Node) leads(name string) bool {
 	return count+1 >= quorumSize
 }
 
+// checkPeer returns an error if a peer's status rules out Raft messages with it.
+func (p *peerCoordinator) checkPeer(name string, peerStatus admission.Status, isResponse bool) error {
+	if err := p.checkRelease(name, peerStatus); err != nil {
+		return err
+	}
+	if p.compareHistories(name, peerStatus, isResponse) {
+		return admission.ErrHistoriesDiffer
+	}
+	return nil
+}
+
 // compareHistories reports whether a peer has a different history, and stops this node if the peer's takes precedence.
 func (p *peerCoordinator) compareHistories(name string, peerStatus admission.Status, isResponse bool) (differ bool) {
 	ownStatus := p.ownStatus()
@@ -184,14 +195,14 @@ func (g *admissionGate) Handshake(to raft.ServerID, address raft.ServerAddress) 
 	}
 	p := g.node.peerCoordinator
 	peerStatus, err := p.requestStatus(Member{Name: string(to), RaftAddress: string(address)}, p.ownStatus())
-	if err == nil && p.compareHistories(string(to), peerStatus, true) {
-		return admission.ErrHistoriesDiffer
+	if err != nil {
+		return err
 	}
-	return err
+	return p.checkPeer(string(to), peerStatus, true)
 }
 
-// protectAppliedEntries stops the node if a leader's message shows that it would replace committed entries. The
-// handshake usually finds that first, but a leader of an older release makes none.
+// protectAppliedEntries stops the node if a leader's message shows that it would replace committed entries. It
+// is the last guard, since the leader's handshake usually finds that first.
 func (g *admissionGate) protectAppliedEntries(leader string, message any) error {
 	var term uint64
 	var base admission.Span

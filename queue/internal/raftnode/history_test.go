@@ -193,7 +193,7 @@ func TestNodesServeOneHistory(t *testing.T) {
 	}
 }
 
-// A leader of an older release reports no history, so its messages are all that a follower can check.
+// A follower checks a leader's messages even if the comparison of their histories has found nothing.
 func TestLeaderCannotReplaceAppliedEntries(t *testing.T) {
 	testkit.SkipIfShort(t)
 	for name, message := range map[string]func(index, term uint64) any{
@@ -319,9 +319,6 @@ func (h *historyCluster) restoreTwo(lostCalls int) {
 	for _, kind := range kinds {
 		if got := leader.KindVersion(kind.Name); got != kind.Version {
 			h.t.Errorf("KindVersion(%q) with a node absent = %d, want %d", kind.Name, got, kind.Version)
-		}
-		if got := leader.CommonEncoding(); got != raftcmd.Version {
-			h.t.Errorf("CommonEncoding() with a node absent = %d, want %d", got, raftcmd.Version)
 		}
 	}
 }

@@ -8,7 +8,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/job"
+	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 	"github.com/slimfaas/slimfaas/shared/testkit"
@@ -249,7 +253,7 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 }
 
 // A node stops when it meets a command of a kind that it does not know. Clusters are upgraded one node at a
-// time, so such commands must be refused until all members know the kind.
+// time, so proposers must be able to tell whether all members know the kind.
 func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	t.Parallel()
 	n := &Node{}
@@ -259,10 +263,6 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 		t.Helper()
 		if got := n.KindVersion("note"); got != version {
 			t.Errorf("%s: KindVersion() = %d, want %d", situation, got, version)
-		}
-		if err := n.checkKindsSupported(writeNoteCommands("a", "b", 0)); errors.Is(err,
-			ErrKindUnsupported) != (version == 0) {
-			t.Errorf("%s: checkKindsSupported() = %v, want ErrKindUnsupported: %t", situation, err, version == 0)
 		}
 	}
 	// reportVersions simulates a status request in which the named peer reports its kind versions. The empty
@@ -288,6 +288,40 @@ func TestKindRequiresSupportFromAllMembers(t *testing.T) {
 	wantVersion("one peer knows an older version", 1)
 	reportVersions("b", kindVersions())
 	wantVersion("all peers know the newest version", 2)
+	n.peerCoordinator.admission.FormerPeers = map[string]admission.PeerRecord{
+		"c": {Incarnation: "1", KindVersions: map[string]uint8{"note": 1}},
+	}
+	n.peerCoordinator.setMembers([]admission.Server{{Name: "c"}})
+	wantVersion("an older member is known from before the restart", 1)
+}
+
+func TestMemberThatIsTooOldGetsNoMessages(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		leaderIndex := c.waitForLeader()
+		leader, member := c.nodes[leaderIndex], c.nodes[(leaderIndex+1)%3]
+		name := member.config.Name
+		for _, tc := range []struct {
+			job, stream uint8
+			want        error
+		}{
+			{job: 4, stream: 3, want: admission.ErrTooOld},
+			{job: 5, stream: 5},
+			{job: 5, stream: 4, want: admission.ErrTooOld},
+		} {
+			status := member.peerCoordinator.ownStatus()
+			status.KindVersions[job.Kind.Name] = tc.job
+			status.KindVersions[stream.Kind.Name] = tc.stream
+			request := &raft.RequestPreVoteRequest{RPCHeader: member.peerCoordinator.statusHeader(leader.config.Name, status)}
+			leader.gate.HandleStatusRequest(request)
+			if got := leader.gate.CheckOutgoing(raft.ServerID(name)); !errors.Is(got, tc.want) {
+				t.Errorf("CheckOutgoing() with the versions %d and %d = %v, want %v", tc.job, tc.stream, got, tc.want)
+			}
+		}
+		eventually(t, "the member's real status to end the refusal", func() bool {
+			return leader.gate.CheckOutgoing(raft.ServerID(name)) == nil
+		})
+	})
 }
 
 func TestUnknownKindIsAnError(t *testing.T) {

@@ -56,16 +56,10 @@ type peerCoordinator struct {
 	admission   admission.Node
 	lastServers []admission.Server // as of the last setMembers
 
-	// commonEncoding is the newest command encoding that all members can read; 0 until it is first computed.
-	commonEncoding atomic.Uint32
 	// commonKindVersions holds the kinds (pluggable state machines) that all members know, each with the
 	// newest command version that all can read; nil until it is first computed.
 	commonKindVersions atomic.Pointer[map[string]uint8]
 }
-
-// oldestEncoding is the command encoding assumed for a node whose report names none. Releases that do not
-// report it can read version 3, the last one before calls identified their caller.
-const oldestEncoding = raftcmd.VersionWithCaller - 1
 
 func newPeerCoordinator(n *Node) *peerCoordinator {
 	p := &peerCoordinator{
@@ -135,25 +129,16 @@ func (p *peerCoordinator) setMembers(servers []admission.Server) {
 	p.updateCommonVersions()
 }
 
-// updateCommonVersions recomputes the encoding and kinds that all members can read. The caller holds mu.
+// updateCommonVersions recomputes the versions of the kinds that all members can read. The caller holds mu.
 func (p *peerCoordinator) updateCommonVersions() {
-	commonEncoding, commonKindVersions := byte(raftcmd.Version), kindVersions()
+	commonKindVersions := kindVersions()
 	for _, peer := range p.admission.Peers {
 		if !peer.HasReported() {
 			continue // adding a node that is not up yet must not take features away
 		}
-		commonEncoding = min(commonEncoding, max(peer.EncodingVersion, oldestEncoding))
 		commonKindVersions = commonKinds(commonKindVersions, peer.KindVersions)
 	}
-	p.commonEncoding.Store(uint32(commonEncoding))
 	p.commonKindVersions.Store(&commonKindVersions)
-}
-
-// CommonEncoding returns the newest command encoding that every member can read. For a member that is down,
-// its last report is used, and one that has never reported does not count. An entry in a newer encoding would stop
-// the members that cannot read it.
-func (n *Node) CommonEncoding() byte {
-	return max(byte(n.peerCoordinator.commonEncoding.Load()), oldestEncoding)
 }
 
 func (p *peerCoordinator) filePath() string { return filepath.Join(p.node.config.Dir, peersFile) }
@@ -198,8 +183,7 @@ func (p *peerCoordinator) handleStatusRequest(req *raft.RequestPreVoteRequest) *
 	ownStatus.LeadsRecipient = p.node.leads(string(req.ID))
 	var peerStatus admission.Status
 	if err := json.Unmarshal(req.Addr, &peerStatus); err == nil {
-		hasOtherHistory := p.compareHistories(string(req.ID), peerStatus, false)
-		if !hasOtherHistory && !peerStatus.IsOtherCluster(ownStatus) {
+		if p.checkPeer(string(req.ID), peerStatus, false) == nil && !peerStatus.IsOtherCluster(ownStatus) {
 			p.contacts.recordContact(string(req.ID))
 		}
 		if size := peerStatus.OfferedSnapshotBytes; size > 0 {
@@ -372,8 +356,8 @@ func (p *peerCoordinator) pollPeerOnce(name string) error {
 		return err
 	}
 	roundTrip := p.node.config.Clock().Sub(sentAt)
-	if p.compareHistories(name, peerStatus, true) {
-		return admission.ErrHistoriesDiffer
+	if err := p.checkPeer(name, peerStatus, true); err != nil {
+		return err
 	}
 	var isNewlyForeign, isNewlySkewed bool
 	var skew time.Duration

@@ -52,7 +52,7 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			})
 		}
 		// TimeSinceContact shows which members a node knows of, because it is 0 for a non-member.
-		hasNewestEncoding := func(n *Node) bool { return n.CommonEncoding() == raftcmd.Version }
+		hasNewestVersion := func(n *Node) bool { return n.KindVersion(noteKind.Name) == noteKind.Version }
 		addAndRemoveMember := func() {
 			t.Helper()
 			unreachable := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1"}
@@ -60,14 +60,14 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			c.changeMembership("addition", func(leader *Node, version uint64) error {
 				return leader.AddNonvoter(t.Context(), unreachable, version)
 			})
-			waitForAllNodes("newest encoding while a member has not reported", func(n *Node) bool {
-				return hasNewestEncoding(n) && n.TimeSinceContact(unreachable.Name) > 0
+			waitForAllNodes("newest version while a member has not reported", func(n *Node) bool {
+				return hasNewestVersion(n) && n.TimeSinceContact(unreachable.Name) > 0
 			})
 			c.changeMembership("removal", func(leader *Node, version uint64) error {
 				return leader.Remove(t.Context(), unreachable.Name, version)
 			})
-			waitForAllNodes("newest encoding", func(n *Node) bool {
-				return hasNewestEncoding(n) && n.TimeSinceContact(unreachable.Name) == 0
+			waitForAllNodes("newest version", func(n *Node) bool {
+				return hasNewestVersion(n) && n.TimeSinceContact(unreachable.Name) == 0
 			})
 		}
 		// Admitted means that the node's data directory is verified and that it may vote.
@@ -76,7 +76,7 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 		c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
 		// ClockSkews has one entry for each peer that has responded.
 		waitForAllNodes("answers of both others", func(n *Node) bool {
-			return n.peerCoordinator.admissionState() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
+			return n.peerCoordinator.admissionState() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestVersion(n)
 		})
 		addAndRemoveMember()
 	})

@@ -118,9 +118,6 @@ func (n *Node) repairPayload(key []byte, name string) (isLost bool, err error) {
 	if err := n.ReadBarrier(n.lifetime); err != nil || !n.isDamaged(key) {
 		return false, err
 	}
-	if n.CommonEncoding() < raftcmd.Version8 {
-		return false, ErrKindUnsupported
-	}
 	if _, _, err := n.Propose(n.lifetime, []raftcmd.Command{raftcmd.MarkLost{Key: key}}); err != nil {
 		return false, err
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/queue/internal/dataapi"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	datafsm "github.com/slimfaas/slimfaas/queue/internal/fsm/data"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
 	"github.com/slimfaas/slimfaas/shared/api/data"
@@ -109,14 +108,9 @@ func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summ
 // addFileCommand adds c, a command of a file upload, to the batch. err is the error from building c: if it is
 // not nil, the operation is refused instead.
 func (su *submission) addFileCommand(opIndex int, c raftcmd.Command, err error) {
-	switch {
-	case err != nil:
+	if err != nil {
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, err.Error())
-	case su.server.config.Node.KindVersion(datafsm.Kind.Name) == 0:
-		// Version 0 means that some queue node runs a release without the /data API. The command would then
-		// make the whole batch fail.
-		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
-	default:
-		su.addCommand(c, commandOrigin{firstOp: opIndex, opCount: 1})
+		return
 	}
+	su.addCommand(c, commandOrigin{firstOp: opIndex, opCount: 1})
 }

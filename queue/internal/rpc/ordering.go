@@ -6,15 +6,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
-
-// supportsOrderingKey reports whether every queue node can store a request with this key, which may be 0.
-func (su *submission) supportsOrderingKey(key uint64) bool {
-	return key == 0 || su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithOrdering
-}
 
 // isKeyHeld reports whether a new call would be blocked, so that no slot is reserved for it in vain. If the key is
 // taken afterwards, the state machine refuses the grant.

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
-	"github.com/slimfaas/slimfaas/queue/internal/httpapi"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
@@ -21,9 +20,6 @@ func (l leaderAPI) RetryNow(ctx context.Context, function string, id raftcmd.ID)
 	})
 	if err != nil {
 		return 0, err
-	}
-	if l.config.Node.CommonEncoding() < raftcmd.VersionWithRetryNow {
-		return 0, httpapi.ErrOlderNode
 	}
 	nextBatch := func() (ids []raftcmd.ID) {
 		if id != (raftcmd.ID{}) {

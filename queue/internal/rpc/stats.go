@@ -35,9 +35,6 @@ func (l leaderAPI) StatsUnavailableReason() string {
 		return "Statistics are disabled because QUEUE_STATS_BYTES is 0. Set it to a positive size to enable them."
 	case l.statsBudgetBytes() == 0:
 		return "Statistics are not recorded while the queue's disk is nearly full. Free up space or enlarge the disk."
-	// Version 0 means that some node does not know the state machine for statistics.
-	case l.config.Node.KindVersion(statsfsm.Kind.Name) == 0:
-		return "Statistics are not recorded while a queue node runs an older release. Finish upgrading the queue nodes."
 	}
 	return ""
 }
@@ -73,10 +70,7 @@ func (s *Server) HandIn(
 			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.MaxStatsBytes > 0}), nil
 		}
 	}
-	if s.config.Node.KindVersion(statsfsm.Kind.Name) == 0 {
-		return nil, connect.NewError(connect.CodeUnimplemented, errors.New("a queue node runs an older release"))
-	}
-	setStatsVersion(report, s.config.Node.KindVersion(statsfsm.Kind.Name))
+	report.KeepHistograms = true
 	body, err := proto.Marshal(report)
 	if err != nil {
 		return nil, connect.NewError(connect.CodeInvalidArgument, err)
@@ -95,19 +89,6 @@ func (s *Server) HandIn(
 	// Stale means that the report is from a scaler other than the one whose state the statistics hold, so the
 	// sender must send its full state.
 	return connect.NewResponse(&wire.StatsReceipt{BeginAnew: results[0].Code == fsm.Stale || report.Room == 0}), nil
-}
-
-// setStatsVersion makes report a command of the given version, which all nodes must support.
-func setStatsVersion(report *wire.StatsReport, version uint8) {
-	report.KeepHistograms = version >= statsfsm.VersionHistograms
-	if report.KeepHistograms {
-		return
-	}
-	for _, entry := range report.GetEntries() {
-		if calls := entry.GetCalls(); calls != nil {
-			calls.Durations = nil
-		}
-	}
 }
 
 func validateStatsReport(role string, report *wire.StatsReport) error {

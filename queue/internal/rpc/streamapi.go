@@ -23,10 +23,6 @@ func (s *Server) ServeStreams(
 
 // addPublish adds the command that appends a message to a stream, or refuses the message.
 func (su *submission) addPublish(ctx context.Context, m *wire.PublishMessage, opIndex int) error {
-	if !su.supportsOrderingKey(m.GetOrderingKey()) {
-		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, wire.DetailUnknownOp)
-		return nil
-	}
 	command, refusal, err := su.messages.Prepare(ctx, su.server.streamAPI, m)
 	switch {
 	case err != nil:

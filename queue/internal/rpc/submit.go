@@ -249,8 +249,6 @@ func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) 
 		return consumed
 	}
 	switch {
-	case !su.supportsOrderingKey(orderingKey):
-		return refuse(wire.Code_CODE_INVALID, wire.DetailUnknownOp)
 	case a.GetFunction() == "":
 		return refuse(wire.Code_CODE_INVALID, "function is empty")
 	case len(a.GetFunction()) > maxNameBytes:
@@ -301,17 +299,11 @@ func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) 
 		AcceptOptions: options,
 		Body:          body,
 		OrderingKey:   orderingKey,
+		External:      a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE,
+		Attributes:    string(a.GetAttributes()),
 	}
-	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithCaller {
-		// Set the fields that describe the caller only if every node can decode them. During a rolling
-		// upgrade, older nodes may not.
-		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
-		if options.Key != "" {
-			copy(accept.Caller[:], a.GetCaller())
-		}
-	}
-	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithAttributes {
-		accept.Attributes = string(a.GetAttributes())
+	if options.Key != "" {
+		copy(accept.Caller[:], a.GetCaller())
 	}
 	if len(a.GetFormHash()) == len(accept.RequestHash) {
 		su.useFormHash(&accept, raftcmd.Hash(a.GetFormHash()))

@@ -169,10 +169,6 @@ func (p *workerPlan) build(m *fsm.Machine, d streams.Directory, change *wire.Cha
 
 // reasonToRetryLater returns the reason why no new worker can register at the moment, or "".
 func (p *workerPlan) reasonToRetryLater(m *fsm.Machine) string {
-	// Version 0 means that some member does not know the worker state machine.
-	if p.server.config.Node.KindVersion(workerfsm.Kind.Name) == 0 {
-		return "a queue node runs an older release"
-	}
 	switch s, sessionExists := m.Session(p.session); {
 	case !sessionExists || s.Expired:
 		return "the edge has no session with the queue"

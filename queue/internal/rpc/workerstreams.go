@@ -90,9 +90,6 @@ func (s *Server) AwaitWorkerStreams(
 		return nil, s.toRPCError(err)
 	}
 	resp := &wire.AwaitWorkerStreamsResponse{Verdict: wire.WorkerVerdict_WORKER_VERDICT_REGISTERED}
-	if !s.config.Streams.Supported() {
-		return connect.NewResponse(resp), nil // nobody can publish yet
-	}
 	f := r.Msg.GetFunction()
 	spec, err := function.Decode(f.GetSpecification())
 	if err != nil {

@@ -62,7 +62,6 @@ func (f *fixture) start() {
 }
 
 func (*fixture) ReadBarrier(context.Context) error { return nil }
-func (*fixture) KindVersion(string) uint8          { return schedule.Kind.Version }
 
 func (f *fixture) CallRejectionReason() string {
 	if f.isDiskFull.Load() {

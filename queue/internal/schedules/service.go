@@ -29,7 +29,6 @@ type Node interface {
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
-	KindVersion(kind string) uint8
 	CallRejectionReason() string
 }
 
@@ -108,9 +107,6 @@ func idOf(record *wire.FunctionRecord, entry function.ScheduledCall) schedule.ID
 
 // obstacle returns why no call can be stored for a function now, or "".
 func (s *Service) obstacle(record *wire.FunctionRecord) string {
-	if s.config.Node.KindVersion(schedule.Kind.Name) == 0 {
-		return "no calls are made until every queue node is upgraded"
-	}
 	if reason := s.config.Node.CallRejectionReason(); reason != "" {
 		return reason
 	}

@@ -113,8 +113,6 @@ func (b *Batch) authorize(ctx context.Context, a *API, name string, caller *wire
 		return b.authorize(ctx, a, name, caller)
 	}
 	switch {
-	case !a.Streams.Supported():
-		return target, refuse(api.Unavailable(api.ReasonOutdatedQueue))
 	case len(target.Ambiguous) > 0:
 		return target, refuseAmbiguous(name, target.Ambiguous)
 	case target.Exists, target.Name == "", !api.MayPublish(caller, target.Scope):

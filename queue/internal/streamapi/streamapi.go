@@ -81,8 +81,8 @@ func (a *API) Serve(ctx context.Context, req *wire.StreamRequest) (*wire.StreamR
 	var value any
 	handle := handlers[req.GetOperation()]
 	switch {
-	case handle == nil || !a.Streams.Supported():
-		err = refuse(api.Unavailable(api.ReasonOutdatedQueue))
+	case handle == nil:
+		err = refuse(api.Unavailable(wire.DetailUnknownOp + "."))
 	case req.GetStream() != "" && req.GetOperation() != wire.StreamOperation_STREAM_OPERATION_CHECK_PUBLISH:
 		err = r.resolveStream()
 	}

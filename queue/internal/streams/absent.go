@@ -47,7 +47,7 @@ func (s *Service) endSubscriptionsInTheWay(ctx context.Context, message *wire.St
 		if function == "" {
 			return hasTried
 		}
-		command := unsubscribeCommand(name, function, s.lossVersion())
+		command := unsubscribeCommand(name, function, stream.Version4)
 		results, err := s.propose(ctx, command)
 		if err != nil {
 			return true // the publisher gets 429, or the same error

@@ -67,7 +67,7 @@ func (s *Service) Replay(
 	ctx context.Context, name string, generation stream.Generation, functionName string, from Position,
 ) error {
 	return s.administer(ctx, name, generation, functionName, &wire.StreamCommand{
-		Version: s.commandVersion(),
+		Version: stream.Version2,
 		Command: &wire.StreamCommand_Replay{Replay: &wire.StreamRewind{Number: from.Number, UnixMs: from.UnixMs}},
 	})
 }
@@ -96,9 +96,6 @@ func (s *Service) Delete(ctx context.Context, name string, generation stream.Gen
 func (s *Service) administer(
 	ctx context.Context, name string, generation stream.Generation, functionName string, c *wire.StreamCommand,
 ) error {
-	if !s.Supported() {
-		return &Error{Unavailable, DetailUnsupported}
-	}
 	c.Stream = name
 	c.Generation = generation[:]
 	s.config.Node.View(func(m *fsm.Machine) { c.Function = s.config.Names.StoredNameFromPublic(m, functionName) })

@@ -76,7 +76,7 @@ func (d Directory) nameIn(namespace, shortName string) string {
 	}
 	bare := d.state.Stream(shortName)
 	isUsed := bare != nil && slices.Contains(d.bareUsers(bare), namespace)
-	if isUsed || !d.rules.AreApart || d.hasNodeBefore(stream.Version5) {
+	if isUsed || !d.rules.AreApart {
 		return shortName
 	}
 	return qualified
@@ -199,8 +199,6 @@ func (d Directory) addSharedAudience(target Target) Target {
 	switch {
 	case target.Audience == nil || *target.Audience == "" || d.rules.Shared() == "":
 	case !slices.Contains(d.state.Stream(target.Name).Users(), ""):
-	case d.hasNodeBefore(stream.Version5):
-		target.Audience = nil
 	default:
 		target.Audience = new(*target.Audience + stream.AndOwn)
 	}

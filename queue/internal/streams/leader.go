@@ -184,7 +184,6 @@ func (l *leaderLoop) makePlan() *planner {
 			p.functions[storedName] = tableFunction{declarationOf(current), record.GetName(), record.GetVersion()}
 		}
 	}
-	p.lossVersion = l.lossVersion()
 	stillMissing, longAbsent := map[string]time.Time{}, map[string]bool{}
 	l.View(func(m *fsm.Machine, d Directory) {
 		p.Directory = d
@@ -240,16 +239,14 @@ func (l *leaderLoop) publishRefusals(refusals []Refusal) {
 func (l *leaderLoop) sweepIfDue(ctx context.Context) error {
 	now := time.Now()
 	command := &wire.StreamCommand{
-		Version:  l.commandVersion(),
+		Version:  stream.Version2,
 		MaxBytes: l.config.MaxBytes,
 		Command:  &wire.StreamCommand_SweepUnixMs{SweepUnixMs: now.UnixMilli()},
+		// Each append has the floor too, but the next leader may have joined after the restore and not know it.
+		SequenceFloor: l.config.Node.SequenceFloor(),
 	}
 	var dueAtMs int64
 	var isNeeded bool
-	if command.GetVersion() >= stream.Version2 {
-		// Each append has the floor too, but the next leader may have joined after the restore and not know it.
-		command.SequenceFloor = l.config.Node.SequenceFloor()
-	}
 	l.config.Node.View(func(m *fsm.Machine) { dueAtMs, isNeeded = fsm.StateOf[*stream.State](m).NextSweep(command) })
 	if !isNeeded {
 		return nil

@@ -33,8 +33,6 @@ type planner struct {
 	// isGone reports whether a function that is missing from the table has been so for long enough to lose its
 	// subscription to a stream with this maximum age.
 	isGone func(storedName string, maxAge time.Duration) bool
-	// lossVersion is the version of the command that ends such a subscription.
-	lossVersion uint32
 
 	commands []*wire.StreamCommand
 	refusals []Refusal
@@ -265,7 +263,7 @@ func (p *planner) planEndings(s *stream.Stream) {
 		switch {
 		case !isPresent && !p.isGone(sub.Function, info.MaxAge), isPresent && (!f.isComplete || isDeclared):
 		case !isPresent:
-			p.commands = append(p.commands, unsubscribeCommand(info.Name, sub.Function, p.lossVersion))
+			p.commands = append(p.commands, unsubscribeCommand(info.Name, sub.Function, stream.Version4))
 		case sub.Settings.GetDeclared() && !isOlder(f.version, sub.Settings):
 			p.commands = append(p.commands, unsubscribeCommand(info.Name, sub.Function, 0))
 		case !sub.Settings.GetDeclared():

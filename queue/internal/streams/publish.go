@@ -106,9 +106,6 @@ func (s *Service) AwaitSync(ctx context.Context) error {
 
 // checkPublication returns the command for p, and the reason why the current state refuses it, if it does.
 func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) {
-	if !s.Supported() {
-		return nil, &Error{Unavailable, DetailUnsupported}
-	}
 	// The subscribers decide on the visibility of a stream that they name.
 	claims, bodySize := s.declarations.claimsOn(p.Stream), max(p.BodySize, p.Upload.Size)
 	command := &wire.StreamCommand{
@@ -127,12 +124,22 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 			CreatePrivate: p.CreatePrivate || claims.private > 0,
 		}},
 	}
-	s.useVersion2IfSupported(command, p)
+	command.Version = stream.Version2
+	command.SequenceFloor = s.config.Node.SequenceFloor()
+	request := command.GetAppend()
+	if p.IsAnonymous {
+		request.AnonymousPercent = s.config.AnonymousPercent
+	}
+	if len(p.Key) > 0 {
+		request.Key = p.Key
+		request.KeyTtlMs = wire.IdempotencyWindow.Milliseconds()
+		request.MaxKeys = s.config.MaxKeys
+	}
 	if p.OrderingKey != 0 {
 		command.Version = stream.Version3
-		command.GetAppend().OrderingKey = p.OrderingKey
+		request.OrderingKey = p.OrderingKey
 	}
-	if stream.ShortName(p.Stream) != p.Stream || strings.HasSuffix(command.GetAppend().GetAudience(), stream.AndOwn) {
+	if stream.ShortName(p.Stream) != p.Stream || strings.HasSuffix(request.GetAudience(), stream.AndOwn) {
 		command.Version = stream.Version5
 	}
 	diskFullReason, freeBytes := s.config.Node.CallRejectionReason(), uint64(max(0, s.config.Node.AvailableBytes()))
@@ -157,24 +164,6 @@ func (s *Service) checkPublication(p *Publication) (*wire.StreamCommand, error) 
 			"to catch up"}
 	}
 	return command, errorOf(result, Unavailable)
-}
-
-// useVersion2IfSupported adds the fields of stream.Version2 to the command for p, if every queue node knows them.
-func (s *Service) useVersion2IfSupported(command *wire.StreamCommand, p *Publication) {
-	command.Version = s.commandVersion()
-	if command.GetVersion() < stream.Version2 {
-		return
-	}
-	command.SequenceFloor = s.config.Node.SequenceFloor()
-	request := command.GetAppend()
-	if p.IsAnonymous {
-		request.AnonymousPercent = s.config.AnonymousPercent
-	}
-	if len(p.Key) > 0 {
-		request.Key = p.Key
-		request.KeyTtlMs = wire.IdempotencyWindow.Milliseconds()
-		request.MaxKeys = s.config.MaxKeys
-	}
 }
 
 // PublishResult interprets the result of a command from PreparePublish.

@@ -83,29 +83,6 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Detail }
 
-// DetailUnsupported is the Detail of every refusal while Supported is false.
-const DetailUnsupported = "a queue node runs an older release, which does not support streams. " +
-	"Finish the upgrade of the queue nodes"
-
-// Supported reports whether every queue node knows streams. Only the leader's answer is reliable.
-func (s *Service) Supported() bool { return s.config.Node.KindVersion(stream.Kind.Name) > 0 }
-
-// commandVersion returns the newest value of wire.StreamCommand.Version that every queue node knows.
-func (s *Service) commandVersion() uint32 {
-	if s.config.Node.KindVersion(stream.Kind.Name) < stream.Version2 {
-		return 0
-	}
-	return stream.Version2
-}
-
-// lossVersion returns the version of the command that ends the subscription of a missing function.
-func (s *Service) lossVersion() uint32 {
-	if s.config.Node.KindVersion(stream.Kind.Name) < stream.Version4 {
-		return 0
-	}
-	return stream.Version4
-}
-
 // errorOf converts the result of a command. fsm.Stale, whose meaning depends on the command, becomes staleReason.
 func errorOf(result fsm.Result, staleReason Reason) error {
 	reason := Invalid

@@ -8,12 +8,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Skip drops up to limit of the messages that wait for a function and are not calls yet, and returns their number. It
-// drops none while a queue node runs an older release.
+// Skip drops up to limit of the messages that wait for a function and are not calls yet, and returns their number.
 func (s *Service) Skip(ctx context.Context, storedName string, limit uint64) (uint64, error) {
 	var hasBacklog bool
 	s.config.Node.View(func(m *fsm.Machine) { hasBacklog = fsm.StateOf[*stream.State](m).HasBacklog(storedName) })
-	if !hasBacklog || limit == 0 || s.commandVersion() < stream.Version2 {
+	if !hasBacklog || limit == 0 {
 		return 0, nil
 	}
 	results, err := s.propose(ctx, &wire.StreamCommand{

@@ -25,9 +25,6 @@ func (s *Server) outputHandler(writeOutput func(*http.Request, io.Writer, logque
 			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: err.Error()})
 			return
 		}
-		if options.NeedsTimes() {
-			w.Header().Set(logquery.HeaderTimesApplied, "true")
-		}
 		out := &flushWriter{w: w, controller: http.NewResponseController(w)}
 		err = writeOutput(r, out, options)
 		switch {

@@ -89,13 +89,3 @@ func (a *App) readPauses(ctx context.Context, allowStale bool) error {
 	}
 	return err
 }
-
-// onDigestRequest responds when the leading scaler asks all programs for a digest of their function table. A
-// scaler keeps no copy of the table, so the response only says that this scaler supports pauses. A leader
-// of release 1c472de12 refuses a pause until every scaler has said so.
-func (a *App) onDigestRequest(_ []byte, replySubject string) {
-	err := a.bus.Respond(replySubject, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
-	if err != nil {
-		a.Log.Debug("response to the leader's table request not sent", "err", err)
-	}
-}

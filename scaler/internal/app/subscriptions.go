@@ -29,7 +29,6 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 		wire.SubjectCoordinationChanged: a.onQueueStateChanged,
 		wire.SubjectJobs:                func([]byte, string) { a.jobs.NotifyQueueChanged() },
 		wire.SubjectExplain:             a.onExplain,
-		wire.SubjectDigestRequest:       a.onDigestRequest,
 	} {
 		stop, err := a.bus.Subscribe(subject, handle)
 		if err != nil {

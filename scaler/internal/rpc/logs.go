@@ -80,7 +80,7 @@ var _ logquery.RunStartsWriter = (*streamWriter)(nil)
 func (s *streamWriter) SetRunStarts(starts *wire.RunStarts) { s.runStarts = starts }
 
 func (s *streamWriter) Write(text []byte) (int, error) {
-	message := &wire.ReadLogResponse{Text: text, TimesApplied: true, RunStarts: s.runStarts}
+	message := &wire.ReadLogResponse{Text: text, RunStarts: s.runStarts}
 	s.runStarts = nil
 	if err := s.stream.Send(message); err != nil {
 		return 0, err

@@ -161,11 +161,6 @@ func Unavailable(reason string) problem.Problem {
 	return p
 }
 
-// ReasonOutdatedQueue is the reason to pass to Unavailable if a queue node still runs a release that has no
-// /data routes.
-const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. Finish the upgrade of " +
-	"the queue nodes."
-
 // OutcomeUnknown returns the problem for a write that was submitted to the queue and may or may not have been
 // applied. The advice in it depends on whether the write had an Idempotency-Key header.
 func OutcomeUnknown(hasIdempotencyKey bool) problem.Problem {

@@ -1,8 +1,5 @@
 // Package logquery defines the options for reading a log, which travel from the command line through an edge,
 // a queue node and the leading scaler to the orchestrator.
-//
-// Each hop confirms that it has applied Since and Timestamps, because a caller of the previous release fails without
-// that confirmation.
 package logquery
 
 import (
@@ -24,8 +21,6 @@ const (
 	MaxTailLines = 10_000
 	// TimestampLayout is the format of a line's timestamp, as in Docker and Kubernetes.
 	TimestampLayout = "2006-01-02T15:04:05.000000000Z07:00"
-	// HeaderTimesApplied is the HTTP response header that confirms Since and Timestamps, with the value "true".
-	HeaderTimesApplied = "SlimFaas-Log-Times-Applied"
 )
 
 // Options selects the lines of a log and their format.

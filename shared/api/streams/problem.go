@@ -16,10 +16,6 @@ const (
 	fieldEarliest = "EarliestMessageId"
 )
 
-// ReasonOutdatedQueue is the reason to pass to Unavailable if a queue node runs a release without streams.
-const ReasonOutdatedQueue = "a queue node runs an older release, which has no streams. Finish the upgrade of the " +
-	"queue nodes."
-
 // WithErrorFields returns p with the fields Error and EarliestMessageId. By default, Error repeats the detail, and
 // EarliestMessageId is null.
 func WithErrorFields(p problem.Problem) problem.Problem {

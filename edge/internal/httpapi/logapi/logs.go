@@ -118,9 +118,6 @@ func (l Routes) serve(
 	defer l.ReaderSlots.Release(info.QuotaKey(), 1)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	if params.NeedsTimes() {
-		w.Header().Set(logquery.HeaderTimesApplied, "true")
-	}
 	out := &logStream{w: w, controller: http.NewResponseController(w)}
 	if params.Follow {
 		headerTimer := time.AfterFunc(logHeaderDelay, out.flushHeader)

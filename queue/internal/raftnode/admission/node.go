@@ -394,6 +394,7 @@ var (
 	ErrDiskFull             = errors.New("this node's disk is full")
 	ErrSingleNodeCluster    = errors.New("this node is a separate single-node cluster")
 	ErrOtherCluster         = errors.New("the other node belongs to another cluster")
+	ErrTooOld               = errors.New("the other node runs a release that is too old")
 	ErrHistoriesDiffer      = errors.New("the two nodes have different histories")
 	ErrLeaderClusterUnknown = errors.New("the other node has not reported its cluster ID yet")
 	ErrLogUnconfirmed       = errors.New("this node has just started and is still checking its log")
@@ -464,6 +465,8 @@ func (n *Node) CheckOutgoing(to string, health DiskHealth) error {
 		return ErrWriteStalled
 	case peer != nil && peer.InOtherCluster:
 		return ErrOtherCluster
+	case peer != nil && peer.IsTooOld:
+		return ErrTooOld
 	case peer != nil && peer.HasOtherHistory:
 		return ErrHistoriesDiffer
 	}

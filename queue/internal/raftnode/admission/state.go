@@ -90,7 +90,7 @@ type Status struct {
 	DiskUsedPercent float64 `json:"disk_percent"`
 	DiskLevel       uint8   `json:"disk_level"` // a disk.Level: which usage limit the disk has reached
 	UnixMs          int64   `json:"unix_ms"`    // the node's wall clock when it sent the status
-	// EncodingVersion is the newest command encoding that the node can read. Releases that omit it read version 3.
+	// EncodingVersion is the newest command encoding that the node can read.
 	EncodingVersion byte `json:"encoding,omitempty"`
 	// KindVersions maps each kind (pluggable state machine) that the node knows to the newest command version
 	// that it can read.
@@ -101,7 +101,7 @@ type Status struct {
 	// RequesterSuffrage is the requester's role in the responder's latest membership. It is only set in
 	// responses.
 	RequesterSuffrage Suffrage `json:"asker,omitempty"`
-	// History outlines the node's log. Older releases omit it and the following fields.
+	// History outlines the node's log.
 	History History `json:"history,omitzero"`
 	// KnowsLeader is set if the node leads or follows a leader.
 	KnowsLeader bool `json:"knows_leader,omitempty"`
@@ -157,6 +157,7 @@ type Peer struct {
 	ConfirmedOurLog  bool // it has confirmed that this node's log reaches as far as it remembers
 	InOtherCluster   bool // it reports a different cluster ID
 	HasOtherHistory  bool // its log conflicts with this node's
+	IsTooOld         bool // its latest status, since this node started, came from a release that is not supported
 
 	ClockSkew     time.Duration // how far its wall clock is ahead of this node's
 	IsClockSkewed bool          // ClockSkew is large enough for a warning
