@@ -69,10 +69,8 @@ func TestDashboardNamesTheCallersOfAnotherEdge(t *testing.T) {
 			"p.innerText.startsWith(%s) && p.innerText.includes(%s))", jsString(label), jsString(text))
 	}
 	page := b.openDashboard(dashboardURL(c, 0) + "/#f=cal")
-	putToSleep := func() {
-		page.waitFor("it is put to sleep", jsRowContains("cal", "Asleep")+" || "+jsClickButton("Sleep now"))
-		page.waitFor("it sleeps", jsRowContains("cal", "Asleep"))
-	}
+	// The click is repeated, because a wake that is still under way ends the sleep.
+	jsSleeps := jsRowContains("cal", "Asleep") + " || (" + jsClickButton("Sleep now") + " && false)"
 	const markup = "<img src=x id=injected>`x`"
 	otherEdge := dashboardURL(c, 1)
 	for _, step := range []struct{ method, target, want string }{
@@ -80,7 +78,7 @@ func TestDashboardNamesTheCallersOfAnotherEdge(t *testing.T) {
 		{"POST", "/async-function/cal/hello/me", "a queued call"},
 		{"POST", "/wake-function/cal", "an operator's wake request from 127.0.0.1"},
 	} {
-		putToSleep()
+		page.waitFor("it sleeps", jsSleeps)
 		send(step.method, otherEdge+step.target, markup)
 		page.waitFor(step.want+" is named", jsShows("Last wake", step.want)+" && "+jsRowContains("cal", "Ready")+
 			" && !document.getElementById('injected') && !"+jsPageContains("s3cret"))

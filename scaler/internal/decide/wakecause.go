@@ -16,10 +16,13 @@ func (ev *Evaluator) WakeCause(f *Function) (kind function.ActivityKind, text st
 	switch awake.code {
 	case function.CodeCalls, function.CodeOpenStream, function.CodeOpenConnection, function.CodeWakeRequested,
 		function.CodeWoken:
-		isRequested := f.OpenCalls.WaitingForReplica+f.OpenCalls.InFlight > 0 ||
-			ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL))
-		if awake.code == function.CodeCalls && !isRequested {
+		// LastWakeRequestAt tells nothing here, because queued calls and jobs set it too.
+		switch {
+		case f.OpenCalls.WaitingForReplica+f.OpenCalls.InFlight > 0:
+		case awake.code == function.CodeCalls:
 			return function.ActivityAsyncCall, "a queued call"
+		case f.NeededByJob:
+			return function.ActivityDependent, "a job that depends on it"
 		}
 		return function.ActivityRequest, "a call or a wake request"
 	case function.CodeKeepAwake:

@@ -23,9 +23,14 @@ func TestWakeCause(t *testing.T) {
 		"a wake that precedes the edge's load report": {
 			func(db, _ *decide.Function) { db.LastWakeRequestAt = noon }, function.ActivityRequest, "a call",
 		},
-		"a queued call": {
-			func(db, _ *decide.Function) { db.AsyncCalls.Queued = 1 }, function.ActivityAsyncCall, "a queued call",
-		},
+		"a queued call": {func(db, _ *decide.Function) {
+			db.AsyncCalls.Queued = 1
+			db.LastWakeRequestAt = noon
+		}, function.ActivityAsyncCall, "a queued call"},
+		"a job": {func(db, _ *decide.Function) {
+			db.NeededByJob = true
+			db.LastWakeRequestAt = noon
+		}, function.ActivityDependent, "a job"},
 		"a dependent": {
 			func(_, app *decide.Function) { app.LastWakeRequestAt = noon }, function.ActivityDependent, "app, which depends",
 		},
