@@ -15,8 +15,8 @@ import (
 
 const envPrefix = "SLIMFAAS_"
 
-// config holds the settings that this program itself needs. The whole environment is also passed on to the
-// programs that it starts: edge (the proxy), queue and scaler.
+// config holds the settings that this program itself needs. The whole environment is also passed on to the programs
+// that it starts: edge, queue and scaler.
 //
 // A variable's name is envPrefix plus the env tag, or the tag alone with shared:"true". alias lists the names
 // that SlimFaas for .NET, the predecessor of this implementation, uses for the setting.

@@ -97,7 +97,7 @@ type testStack struct {
 	t            *testing.T
 	stateDir     string
 	manifestPath string
-	// publicPort is where the first edge (the reverse proxy) accepts callers: the manifest's entrypointPort.
+	// publicPort is where the first edge accepts callers: the manifest's entrypointPort.
 	publicPort int
 	cmd        *exec.Cmd
 	ready      chan struct{}

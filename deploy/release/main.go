@@ -65,7 +65,6 @@ func run(ctx context.Context, args []string) error {
 	switch args[0] {
 	case "make":
 		if *hostPlatformOnly {
-			// targets is the package-level list of the platforms to build for.
 			targets = slices.DeleteFunc(targets, func(t target) bool {
 				return t.goos != runtime.GOOS || t.goarch != runtime.GOARCH
 			})

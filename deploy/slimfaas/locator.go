@@ -27,8 +27,8 @@ const tunnelTimeout = 30 * time.Second
 // portProbeTimeout limits a request to a default port. Tests extend it.
 var portProbeTimeout = 2 * time.Second
 
-// edgeConnector finds and connects to the edge (the SlimFaas proxy) that a command should talk to. For
-// Kubernetes, it opens a tunnel with `kubectl port-forward`. It is also the cli.Platform of the commands.
+// edgeConnector finds and connects to the edge that a command should talk to. For Kubernetes, it opens a tunnel with
+// `kubectl port-forward`. It is also the cli.Platform of the commands.
 type edgeConnector struct {
 	environ             []string
 	fallbackPorts       []int

@@ -58,8 +58,7 @@ func main() {
 	os.Exit(cli.Main(ctx, newRootCommand(t.Environ, defaultPorts), os.Args[1:], t))
 }
 
-// newRootCommand returns the command tree. ports are the local ports on which to look for an edge, the
-// SlimFaas proxy whose API the commands call.
+// newRootCommand returns the command tree. ports are the local ports on which to look for an edge.
 func newRootCommand(environ []string, ports []int) *cobra.Command {
 	connector := &edgeConnector{environ: environ, fallbackPorts: ports}
 	c := cli.NewWithPlatform("slimfaas", "Run and manage functions that scale to zero", connector.connect, connector)

@@ -24,8 +24,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// runCLI runs a command line. If address is not nil, the CLI looks for an edge (the SlimFaas proxy) at its
-// port, as it would at a default port. It first tries a port on which nothing listens.
+// runCLI runs a command line. If address is not nil, the CLI looks for an edge at its port, as it would at a default
+// port. It first tries a port on which nothing listens.
 func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, errOutput string) {
 	t.Helper()
 	var ports []int

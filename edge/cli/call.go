@@ -153,9 +153,8 @@ With --async, queue the call and print its ID, which "` + cs.program + ` calls I
 	return c
 }
 
-// checkEdgeGeneratedError returns an error if resp is a problem+json response that the edge (the SlimFaas
-// proxy) generated itself. For any other response, including a function's own error, it returns nil and
-// leaves the body readable.
+// checkEdgeGeneratedError returns an error if resp is a problem+json response that the edge generated itself. For any
+// other response, including a function's own error, it returns nil and leaves the body readable.
 func checkEdgeGeneratedError(resp *http.Response) error {
 	if resp.StatusCode < http.StatusBadRequest || resp.Header.Get("Content-Type") != problem.ContentType {
 		return nil

@@ -18,8 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
-// deadLettersCommand returns the `dead-letters` command. A dead letter is an async call that failed
-// permanently and is kept for inspection. Redriving it puts it back into the queue.
+// deadLettersCommand returns the `dead-letters` command. Redriving a dead letter puts it back into the queue.
 func (cs commandSet) deadLettersCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
 		Use:   "dead-letters",

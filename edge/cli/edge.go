@@ -38,8 +38,7 @@ func EdgeFromEnv(environ []string) (address, key string) {
 	return address, key
 }
 
-// Edge is an HTTP client for one edge, the SlimFaas proxy that receives calls to functions and serves the
-// API.
+// Edge is an HTTP client for one edge.
 type Edge struct {
 	// Processes adds the helper processes of a local stack to merged logs. It may be nil.
 	Processes ProcessLogs

@@ -56,7 +56,6 @@ For job/NAME, show the schedules of a job, how its last run ended, and why runs 
 		if err != nil {
 			return err
 		}
-		// e is an HTTP client for the API of the edge, the SlimFaas proxy.
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
 			path := "/explain/" + url.PathEscape(name)

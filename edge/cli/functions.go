@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
 
-// commandSet builds the subcommands, which share one way of connecting to an edge (the SlimFaas proxy).
+// commandSet builds the subcommands, which share one way of connecting to an edge.
 type commandSet struct {
 	program  string // the name of the executable
 	connect  Connect

@@ -51,9 +51,8 @@ func (s liveState) apply(update statusview.SnapshotDelta) liveState {
 	return s
 }
 
-// followLive reads the /live stream and calls onUpdate after each message, starting with the first state that
-// includes the health issues of the queue (the service that stores SlimFaas's state). It returns nil when
-// onUpdate returns false.
+// followLive reads the /live stream and calls onUpdate after each message, starting with the first state that includes
+// the health issues of the queue. It returns nil when onUpdate returns false.
 func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

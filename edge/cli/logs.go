@@ -175,8 +175,8 @@ func (cs commandSet) printLog(c *cobra.Command, args []string, opts Logs) error 
 // LogsUnavailable marks an error of Platform.CopyLogs which says that it has not found the log.
 func LogsUnavailable(err error) error { return logsUnavailableError{err} }
 
-// logsUnavailableError marks a log that no edge (the SlimFaas proxy) can serve. Whatever started the process,
-// such as the local supervisor or Kubernetes, may still have it.
+// logsUnavailableError marks a log that no edge can serve. Whatever started the process, such as the local supervisor
+// or Kubernetes, may still have it.
 type logsUnavailableError struct{ error }
 
 func (e logsUnavailableError) Unwrap() error { return e.error }

@@ -15,9 +15,8 @@ import (
 // ErrUnknownName is wrapped by the errors for a function or job that does not exist.
 var ErrUnknownName = errors.New("not found")
 
-// UnknownFunctionError returns the error for a function that does not exist. It asks the edge (the SlimFaas
-// proxy, for which e is an HTTP client) which functions this caller may see, and suggests the most similar
-// name.
+// UnknownFunctionError returns the error for a function that does not exist. It asks the edge which functions this
+// caller may see, and suggests the most similar name.
 func (e *Edge) UnknownFunctionError(ctx context.Context, name string) error {
 	return cmp.Or(e.explainUnknown(name), fmt.Errorf("function %q %w%s; %s lists the functions",
 		name, ErrUnknownName, didYouMean(name, e.functionNames(ctx)), e.Suggest.Command("ls", "")))

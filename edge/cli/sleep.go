@@ -89,8 +89,8 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string, force
 	return nil
 }
 
-// sleepState is the /explain response for a function for which zero replicas were requested. It reports the
-// decision of the scaler, the process that sets replica counts.
+// sleepState is the /explain response for a function for which zero replicas were requested. It reports the decision of
+// the scaler.
 type sleepState struct {
 	explanation
 	DecidedReplicas *int `json:"Decision"` // the replica count that the scaler chose; nil if no scaler has responded

@@ -13,8 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 )
 
-// workersCommand returns the `workers` command. A worker is an external process that connects to an edge and
-// registers a name under which it receives calls.
+// workersCommand returns the `workers` command.
 func (cs commandSet) workersCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
 		Use:     "workers",

@@ -69,8 +69,7 @@ func TestCompose(t *testing.T) {
 			t.Logf("took %s", time.Since(startedAt).Round(time.Second))
 		})
 	}
-	// Leave a clone (a container copied from the user's to add a replica) running, to check that
-	// docker-driver removes it on shutdown.
+	// Leave a clone running, to check that docker-driver removes it on shutdown.
 	s.wakeReplicas(t, "fibonacci3", 2)
 }
 

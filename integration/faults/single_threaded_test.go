@@ -142,7 +142,6 @@ func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 
 // checkRequestsPending returns nil if an edge has reported pending requests for the function.
 func checkRequestsPending(c *cluster.Cluster, function string) error {
-	// Parked is the number of requests that are waiting for a replica.
 	var explanation struct{ Facts struct{ Parked int } }
 	_, body, err := c.Get(0, "/explain/"+function)
 	if err != nil {

@@ -74,8 +74,6 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 		}
 	}
 	savingsAfter := harness.ReadStats[stats.Savings](c, "/savings/large")
-	// Asleep is the fraction of the time in which the function slept, Memory is the memory that this saved,
-	// and Own is what SlimFaas itself uses.
 	got, elapsedSeconds := savingsAfter.Total, float64(savingsAfter.Now-savingsBefore.Now)/1000
 	asleepFraction := (got.Asleep*got.Seconds - savingsBefore.Total.Asleep*savingsBefore.Total.Seconds) / elapsedSeconds
 	want := 1 - awakeSeconds/elapsedSeconds

@@ -21,8 +21,8 @@ require('node:http').createServer((req, res) => {
 }).listen(process.env.PORT)
 `
 
-// workerStack is a client of a running SlimFaas in which a function name is served either by a workload (a
-// process that SlimFaas starts) or by workers (external processes that connect over a WebSocket).
+// workerStack is a client of a running SlimFaas in which a function name is served either by a workload or by workers
+// (external processes that connect over a WebSocket).
 type workerStack struct {
 	t           *testing.T
 	url         string

@@ -21,7 +21,7 @@ type routing int
 const (
 	byFunctionPath routing = iota // /function/NAME is prepended to the path
 	byHostName                    // the path is unchanged, and Host selects the function
-	edgeRoute                     // the path is an API route of the edge (the SlimFaas proxy) itself
+	edgeRoute                     // the path is an API route of the edge itself
 )
 
 // requestCase is one raw request and the response that the caller should get.

@@ -43,7 +43,7 @@ const testAPIKey = "key-of-a-friend-0123456789"
 type clientStack struct {
 	cluster         *cluster.Cluster
 	apps            map[string]*webApp
-	edgeAddress     string // host:port of the edge, the reverse proxy of SlimFaas
+	edgeAddress     string // host:port of the edge
 	externalAddress string // the edge on a non-loopback address; empty if the machine has none
 }
 

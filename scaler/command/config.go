@@ -35,7 +35,7 @@ type config struct {
 	Docker       dockerConfig
 	Sleep        app.Sleep
 
-	agentToken string // authenticates to the agent that starts replicas: bin/local or docker-driver
+	agentToken string // authenticates to the agent: the local supervisor or docker-driver
 }
 
 type orchestratorConfig struct {

@@ -218,9 +218,9 @@ func (a annotationSet) readHosts() (hosts []string, paths []HostPath) {
 	return hosts, paths
 }
 
-// readOwnHosts reads SlimFaas/OwnHosts, which lists host names of the edge (the proxy) itself, under which
-// this function may be called by path. In contrast, SlimFaas/Host lists names that belong to the function.
-// Invalid names are skipped with a warning.
+// readOwnHosts reads SlimFaas/OwnHosts, which lists host names of the edge itself, under which this function may be
+// called by path. In contrast, SlimFaas/Host lists names that belong to the function. Invalid names are skipped with a
+// warning.
 func (a annotationSet) readOwnHosts() []string {
 	var hosts []string
 	for _, item := range a.stringList(AnnotationOwnHosts) {

@@ -18,8 +18,8 @@ func NormalizeHost(host string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts. Both list host names of the edge (the
-// SlimFaas proxy) itself, as opposed to names that belong to a function. Wildcards are not valid there.
+// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts. Both list host names of the edge itself, as
+// opposed to names that belong to a function. Wildcards are not valid there.
 func ParseOwnHost(text string) (host string, ok bool) {
 	host, ok = userinput.Host(text)
 	return host, ok && !strings.HasPrefix(host, "*")

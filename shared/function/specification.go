@@ -8,9 +8,8 @@ package function
 
 import "time"
 
-// Specification holds every `SlimFaas/*` annotation of a function, with defaults applied. It is sent as JSON
-// in the function table, the list of functions that the leading scaler publishes to the edges. Fields must
-// therefore never be renamed, and their zero values must be harmless to older readers.
+// Specification holds every `SlimFaas/*` annotation of a function, with defaults applied. It is sent as JSON in the
+// function table. Fields must therefore never be renamed, and their zero values must be harmless to older readers.
 type Specification struct {
 	// ReplicasMin is the replica count of an idle function, and ReplicasAtStart the lowest count of an active one.
 	// At applies the schedule to both.
@@ -124,8 +123,8 @@ type Specification struct {
 	AsyncExcept   []RequestFilter `json:"AsyncExcept,omitempty"`
 	// MaxBodySize (extension) is the largest body of a sync call in bytes. Zero selects the edge's limit.
 	MaxBodySize int64 `json:"MaxBodySize,omitempty"`
-	// MaxMessage (extension) is the largest message in bytes that all of the function's workers accept, or
-	// zero if it has no workers. A worker is an external process that connects to an edge to receive calls.
+	// MaxMessage (extension) is the largest message in bytes that all of the function's workers accept, or zero if it
+	// has no workers.
 	MaxMessage int64 `json:"MaxMessage,omitempty"`
 	// RequireKey (extension) requires an API key from external callers. KeyHolders lists the names to which
 	// the accepted keys were issued; if it is empty, any valid key is accepted.

@@ -89,7 +89,7 @@ type followerFixture struct {
 	leaderTable   *Table // the leading scaler's table
 	followerTable *Table
 	follower      *Follower
-	// epoch (the leader's term) and seq are the version of the leader's most recent record.
+	// epoch and seq are the version of the leader's most recent record.
 	epoch uint64
 	seq   uint64
 
@@ -449,7 +449,6 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 func TestFollowerRepliesToDigestRequest(t *testing.T) {
 	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, false)
-		// TableAsk is a new leader's request for the follower's digest.
 		b.bus.publish(wire.SubjectDigestRequest, &wire.TableAsk{Scaler: "scaler-1"})
 		if len(b.bus.replies) != 1 {
 			t.Fatalf("replies to a digest request = %d, want 1", len(b.bus.replies))

@@ -9,8 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// compareVersions orders versions by epoch (the leading scaler's term), and then by sequence number. nil is
-// the lowest.
+// compareVersions orders versions by epoch, and then by sequence number. nil is the lowest.
 func compareVersions(a, b *wire.Version) int {
 	return cmp.Or(cmp.Compare(a.GetEpoch(), b.GetEpoch()), cmp.Compare(a.GetSeq(), b.GetSeq()))
 }

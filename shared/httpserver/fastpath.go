@@ -213,7 +213,6 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			return p.awaitRequestStart(c, &input) && p.handOverToNetHTTP(c, input)
 		}
 		p.server.conns.setState(c, http.StateIdle)
-		// Parking is the server's EventLoop, if it has one.
 		if p.server.options.Parking != nil && c.tls == nil && c.detachBackoff.countRequest(c.detachable) &&
 			!p.draining.Load() && len(c.readAhead) == 0 {
 			if detached := p.detach(ctx, c, remoteAddr); detached != nil {

@@ -35,9 +35,8 @@ const (
 // DefaultConfigurationName is the name of the configuration that applies to jobs without one of their own.
 const DefaultConfigurationName = "default"
 
-// FunctionKeyPrefix precedes a job's name in the function table, the list of functions and jobs that the
-// leading scaler publishes to the edges. Function names cannot contain a slash, so the two kinds of key never
-// collide.
+// FunctionKeyPrefix precedes a job's name in the function table. Function names cannot contain a slash, so the two
+// kinds of key never collide.
 const FunctionKeyPrefix = "job/"
 
 // RunNameInfix separates the job's name from the eight-character suffix in the name of a run.

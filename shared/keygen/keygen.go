@@ -20,8 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
-// AgentTokenFile is the file name of the token for the API of the agent, the process that starts replicas on
-// one machine.
+// AgentTokenFile is the file name of the token for the API of the agent.
 const AgentTokenFile = "token-local"
 
 // AuthorityDir is the subdirectory of the secrets directory that holds the CA's ca.crt and ca.key. No program

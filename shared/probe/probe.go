@@ -226,10 +226,10 @@ func noResponseError(ctx context.Context, health *function.Health, err error) er
 	return fmt.Errorf("GET %s got no response: %w", health.Path, err)
 }
 
-// ToWire converts a probe to the protobuf form that edges (the proxies) receive, so that they can probe a
-// starting replica themselves. The result has the kind NONE if edges must instead wait for the orchestrator,
-// such as Kubernetes, to report the replica ready. That includes any SuccessThreshold above 1, because only
-// the orchestrator counts consecutive successes.
+// ToWire converts a probe to the protobuf form that edges receive, so that they can probe a starting replica
+// themselves. The result has the kind NONE if edges must instead wait for the orchestrator, such as Kubernetes, to
+// report the replica ready. That includes any SuccessThreshold above 1, because only the orchestrator counts
+// consecutive successes.
 func ToWire(health *function.Health) *wire.Probe {
 	switch {
 	case health == nil || health.None || health.SuccessThreshold > 1:

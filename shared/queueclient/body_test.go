@@ -47,8 +47,7 @@ func TestBodyResumesAtNextLeader(t *testing.T) {
 		content := bytes.Repeat([]byte("0123456789"), 100)
 		for i, n := range c.nodes {
 			n.onReadPayload = func(_ context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error {
-				// The fence is the fencing token that identifies a delivery attempt. 7 is the one passed to
-				// ReadBody below.
+				// 7 is the fence that is passed to ReadBody below.
 				if string(r.GetId()) != "id" || r.GetFence() != 7 {
 					t.Errorf("asked for %q, fence %d", r.GetId(), r.GetFence())
 				}

@@ -75,7 +75,6 @@ func (f *leaderFinder) runSearch(s *leaderSearch) {
 	for _, url := range f.client.options.Endpoints {
 		probes.Go(func() {
 			resp, err := f.client.node(url).queue.Cluster(ctx, connect.NewRequest(&wire.ClusterRequest{}))
-			// LeaderApi is the address of the leader, as far as this node knows.
 			if err != nil || resp.Msg.GetLeaderApi() == "" {
 				return
 			}

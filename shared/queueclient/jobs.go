@@ -19,8 +19,7 @@ func (c *Client) ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*
 	return resp.GetResults(), err
 }
 
-// GetJobRun reads one run (one execution of a job). It waits up to r.WaitMs milliseconds for the run to
-// finish.
+// GetJobRun reads one run. It waits up to r.WaitMs milliseconds for the run to finish.
 func (c *Client) GetJobRun(ctx context.Context, r *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error) {
 	return callLeader(ctx, c, "reading a run", time.Duration(r.GetWaitMs())*time.Millisecond, func(
 		ctx context.Context, n *node,

@@ -23,10 +23,10 @@ var (
 	ErrLogBusy = errors.New("too many logs are being read")
 )
 
-// ReadLog copies the output of a function or a job run to w. The request travels through a queue node to the
-// leading scaler, which reads the output from the orchestrator (such as Kubernetes). ReadLog tries the queue
-// nodes in turn until one can reach that scaler. It returns when the log ends or ctx is done. If the
-// request's time options cannot be applied, the error is a logquery.UnsupportedError.
+// ReadLog copies the output of a function or a job run to w. The request travels through a queue node to the leading
+// scaler, which reads the output from the orchestrator. ReadLog tries the queue nodes in turn until one can reach that
+// scaler. It returns when the log ends or ctx is done. If the request's time options cannot be applied, the error is a
+// logquery.UnsupportedError.
 func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -9,8 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ChangeWorkers registers and removes the workers of one edge. A worker is a process that connects to an edge
-// over WebSocket to serve a function.
+// ChangeWorkers registers and removes the workers of one edge.
 func (c *Client) ChangeWorkers(ctx context.Context, r *wire.ChangeWorkersRequest) (*wire.ChangeWorkersResponse, error) {
 	return callLeader(ctx, c, "registering workers", 0,
 		func(ctx context.Context, n *node) (*connect.Response[wire.ChangeWorkersResponse], error) {

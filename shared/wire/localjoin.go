@@ -2,10 +2,10 @@ package wire
 
 import "encoding/json"
 
-// LocalPathJoin is the route on which a client adds a project's functions, processes and jobs to a stack (a
-// SlimFaas installation on this machine) that is already running: POST LocalJoin → newline-delimited
-// LocalJoined. They stay while the client keeps the connection open, and are shut down gracefully when it
-// closes for any reason. Both sides ignore unknown JSON fields, so they may be of different releases.
+// LocalPathJoin is the route on which a client adds a project's functions, processes and jobs to a stack that is
+// already running: POST LocalJoin → newline-delimited LocalJoined. They stay while the client keeps the connection
+// open, and are shut down gracefully when it closes for any reason. Both sides ignore unknown JSON fields, so they may
+// be of different releases.
 const LocalPathJoin = "/v1/join"
 
 // LocalJoin describes what a client adds to the stack.

@@ -2,9 +2,9 @@ package wire
 
 import "encoding/json"
 
-// The job routes of the agent API, which is served by the process that runs replicas and jobs on one machine.
-// A job's configuration comes from the manifest or from container labels. A run is one execution of a job.
-// The scaler starts runs by job name, and watches for their results.
+// The job routes of the agent API, which is served by the process that runs replicas and jobs on one machine. A job's
+// configuration comes from the manifest or from container labels. The scaler starts runs by job name, and watches for
+// their results.
 const (
 	LocalPathRuns      = "/v1/runs"               // GET → stream of LocalEvent; POST LocalRunStart → LocalRun
 	LocalPathRun       = "/v1/runs/{name}"        // DELETE ?epoch=n stops the run if necessary, and deletes it

@@ -2,8 +2,7 @@ package wire
 
 import "time"
 
-// LocalPathUsage is the route on which an agent (the process that runs the replicas on one machine) reports
-// their resource usage: GET → LocalUsage.
+// LocalPathUsage is the route on which an agent reports their resource usage: GET → LocalUsage.
 const LocalPathUsage = "/v1/usage"
 
 // LocalUsage is one measurement of the memory and CPU usage of functions and of SlimFaas itself.

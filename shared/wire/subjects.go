@@ -57,11 +57,10 @@ const (
 	// SubjectEdgeHello carries each edge's announcement to the other edges, every second. After three losses
 	// in a row, they stop asking that edge to help deliver events.
 	SubjectEdgeHello = "slimfaas.edge.hello"
-	// SubjectEventShare lets edges share the fan-out of an event with many subscribers. The edge that
-	// publishes the event sends a part of the deliveries to another edge, the helper. The subject is followed
-	// by a dot and the helper's incarnation (the ID of its current process). After a loss, the publishing
-	// edge makes the calls itself: all of them after EventAckTimeout, or the remaining ones after
-	// EventHelperTimeout.
+	// SubjectEventShare lets edges share the fan-out of an event with many subscribers. The edge that publishes the
+	// event sends a part of the deliveries to another edge, the helper. The subject is followed by a dot and the
+	// helper's incarnation. After a loss, the publishing edge makes the calls itself: all of them after
+	// EventAckTimeout, or the remaining ones after EventHelperTimeout.
 	SubjectEventShare = "slimfaas.event.share"
 )
 

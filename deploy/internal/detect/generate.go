@@ -21,9 +21,8 @@ import (
 // idleTimeoutSeconds is how long the application may go without requests before it is scaled to zero.
 const idleTimeoutSeconds = "60"
 
-// generateManifest renders the detected commands as a slimfaas.local.yaml, and returns it with a summary for
-// the user. The web command becomes a function (an HTTP service that scales to zero), the release command a
-// job, and the other Procfile entries processes.
+// generateManifest renders the detected commands as a slimfaas.local.yaml, and returns it with a summary for the user.
+// The web command becomes a function, the release command a job, and the other Procfile entries processes.
 func (pr project) generateManifest(plan appPlan) (Application, error) {
 	name := cmp.Or(pr.nameOverride, pr.defaultName())
 	summary := Function{Name: name, Command: plan.webCommand.displayCommand(), DetectedFrom: plan.webCommand.detectedFrom}

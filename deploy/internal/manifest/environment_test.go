@@ -28,9 +28,9 @@ func writeFile(t *testing.T, path, content string) {
 	}
 }
 
-// readAsSupervisor reads manifestWithEnvFile as if it were in dir, and passes its Parts (the functions, jobs
-// and processes) through JSON, as `slimfaas up` does when it sends them to the supervisor, the process that
-// runs them. It also returns the manifest's problems.
+// readAsSupervisor reads manifestWithEnvFile as if it were in dir, and passes its Parts (the functions, jobs and
+// processes) through JSON, as `slimfaas up` does when it sends them to the supervisor. It also returns the manifest's
+// problems.
 func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
 	t.Helper()
 	m, err := ReadText(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifestWithEnvFile), nil)

@@ -45,8 +45,8 @@ type ExplicitSettings struct {
 
 // Cluster holds the number and the ports of SlimFaas' own processes.
 type Cluster struct {
-	Nodes int `json:"Nodes"` // number of queue nodes (the Raft cluster that stores all state): 1, 3 or 5
-	Edges int `json:"Edges"` // number of edge (proxy) processes
+	Nodes int `json:"Nodes"` // number of queue nodes: 1, 3 or 5
+	Edges int `json:"Edges"` // number of edge processes
 	// Scalers is the number of scaler processes. Their elected leader sets the replica counts.
 	Scalers        int `json:"Scalers"`
 	EntrypointPort int `json:"EntrypointPort"` // edge n listens on EntrypointPort + n

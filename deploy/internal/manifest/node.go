@@ -127,7 +127,6 @@ func parse(path, content string) (*node, []Problem) {
 	if len(document.Content) == 0 {
 		return nil, l.problems
 	}
-	// root is the schema of the whole manifest.
 	return l.convertNode(document.Content[0], root, "", 0), l.problems
 }
 

@@ -9,10 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
-// corsAndHostAnnotations translates two variables of a project's environment into annotations:
-// EDGE_CORS_ALLOW_ORIGIN, the web origins that may call its functions, and EDGE_OWN_HOSTS, further host names
-// under which SlimFaas is reached. All projects (the directories in which `slimfaas up` runs) share one edge
-// (the proxy), so these settings have to be attached to the functions.
+// corsAndHostAnnotations translates two variables of a project's environment into annotations: EDGE_CORS_ALLOW_ORIGIN,
+// the web origins that may call its functions, and EDGE_OWN_HOSTS, further host names under which SlimFaas is reached.
+// All projects (the directories in which `slimfaas up` runs) share one edge, so these settings have to be attached to
+// the functions.
 func corsAndHostAnnotations(environ []string) (map[string]string, error) {
 	annotations := map[string]string{}
 	for _, line := range environ {

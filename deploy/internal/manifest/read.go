@@ -17,9 +17,8 @@ import (
 
 // Defaults and limits. They follow the manifest format of SlimFaas for .NET where it defines them.
 //
-// A manifest describes a stack, which is the set of processes of one local installation. Besides the user's
-// functions, these are edges (the proxies), queue nodes (a Raft cluster that stores async calls) and scalers
-// (which decide how many replicas run).
+// A manifest describes a stack, which is the set of processes of one local installation. Besides the user's functions,
+// these are edges, queue nodes and scalers (which decide how many replicas run).
 const (
 	defaultName           = "slimfaas-local"
 	defaultQueueNodes     = 3
@@ -261,7 +260,6 @@ func (b *manifestBuilder) addFunction(m *Manifest, f field) {
 		keyPath+".health.command", out.HealthCommand, out.Environment))
 	out.markIfHealthIsGuessed(n.get("health"), len(problems) == 0)
 	for _, p := range problems {
-		// Broken lists errors that do not invalidate the manifest.
 		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p))
 	}
 	if err := out.CheckEdgePorts(); err != nil {

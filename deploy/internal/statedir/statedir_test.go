@@ -28,8 +28,7 @@ func TestRootFollowsXDGStateHomeOrPlatformDefault(t *testing.T) {
 	}
 }
 
-// A project that runs its own stack (set of SlimFaas processes) gets the same state directory by whichever
-// symbolic link it is reached.
+// A project that runs its own stack gets the same state directory by whichever symbolic link it is reached.
 func TestDedicatedStackDirIsKeyedByResolvedPath(t *testing.T) {
 	t.Parallel()
 	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")

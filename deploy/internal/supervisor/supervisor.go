@@ -137,7 +137,6 @@ func prepareStateDir(state stackdir.Dir, o Options) error {
 	if err != nil {
 		return err
 	}
-	// Nodes is the number of queue processes.
 	if err := state.CheckNodeCount(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}

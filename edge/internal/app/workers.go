@@ -79,8 +79,7 @@ func (a *App) setUpWorkers(peerToken string) (*worker.Transport, error) {
 		DrainTimeout: options.Drain.Timeout,
 		Log:          a.log,
 		ConnLimit:    quota.NewPool("workers", int64(options.Workers.MaxWorkers), a.callerQuotaRule()),
-		// Session returns the ID of the edge's session with the queue, and whether the edge is connected now.
-		Session: func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.QueueNode != "" },
+		Session:      func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.QueueNode != "" },
 	})
 	serverOptions := httpserver.Options{
 		Name:           "peers",

@@ -278,9 +278,8 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 		Address:            d.opts.Address,
 		SupportsStreams:    true,
 		SupportsBroadcasts: true,
-		// Held tells the leader which attempts this edge still has from earlier streams.
-		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity},
-		Held:     listAttempts(d.heldAttempts, d.expectedFirstAttempts),
+		Capacity:           &wire.Capacity{MaxHeld: c.sentCapacity},
+		Held:               listAttempts(d.heldAttempts, d.expectedFirstAttempts),
 		// The argument true includes unchanged functions, because the leader may be new.
 		Slots: &wire.SlotReport{Functions: d.opts.Replicas.TakeSlotReport(true)},
 	}}}
@@ -360,7 +359,6 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 	if capacity := d.capacityLocked(); capacity != c.sentCapacity {
 		c.sentCapacity = capacity
 		messages = append(messages, &wire.DeliverUp{
-			// MaxHeld is the number of attempts that the leader may assign to this edge at once.
 			Up: &wire.DeliverUp_Capacity{Capacity: &wire.Capacity{MaxHeld: capacity}},
 		})
 	}

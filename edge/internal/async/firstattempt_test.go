@@ -11,9 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// grantOnAccept makes the fake queue pass each submitted call to accepts, and respond with the grant (the
-// assignment of the first attempt to the edge) that grantFor returns. An edge offers to make that attempt by
-// setting RunSession.
+// grantOnAccept makes the fake queue pass each submitted call to accepts, and respond with the grant that grantFor
+// returns. An edge offers to make that attempt by setting RunSession.
 func grantOnAccept(queue *fakeQueue, accepts chan<- *wire.Accept, grantFor func(*wire.Accept) *wire.Grant) {
 	queue.submit = func(op *wire.Op) (*wire.OpResult, error) {
 		r := &wire.OpResult{Code: wire.Code_CODE_OK, Index: 7}

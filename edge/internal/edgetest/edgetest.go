@@ -132,7 +132,6 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		})
 	}
 	if e.Loops != nil {
-		// Parking names the event loops that take over idle connections.
 		serverOptions.Parking = e.Loops
 	}
 	if config.ConfigureServer != nil {

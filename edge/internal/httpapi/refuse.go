@@ -55,8 +55,8 @@ func RefuseOverQuota(w http.ResponseWriter, resourceName string) {
 	})
 }
 
-// RefuseFunctionTableNotSynced responds with 503 because this edge has just started and has not received the
-// function table, the scaler's list of functions and replicas.
+// RefuseFunctionTableNotSynced responds with 503 because this edge has just started and has not received the function
+// table.
 func RefuseFunctionTableNotSynced(w http.ResponseWriter) {
 	problem.Write(w, problem.Problem{
 		RetryAfter: time.Second,

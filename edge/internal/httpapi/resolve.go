@@ -121,8 +121,8 @@ func (a *API) functionForHost(r *http.Request, identity *callerIdentity, info *R
 	return name
 }
 
-// An edge receives the function table (the scaler's list of functions and replicas) within milliseconds of
-// starting, but a load balancer without health checks may send requests even earlier.
+// An edge receives the function table within milliseconds of starting, but a load balancer without health checks may
+// send requests even earlier.
 const (
 	functionTableWaitTimeout = 5 * time.Second // measured from the start of the edge
 	maxFunctionTableWaiters  = 1000

@@ -60,7 +60,6 @@ func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.R
 // ReportedPendingSince returns since when requests on another edge have been waiting for a replica without
 // progress (see Function.PendingSince), from its report that arrived at receivedAt.
 func ReportedPendingSince(load *wire.FunctionLoad, receivedAt time.Time) time.Time {
-	// ParkedStillMs is how long the pending ("parked") requests have made no progress.
 	stalledForMs := load.GetParkedStillMs()
 	return timeFromAge(receivedAt, stalledForMs)
 }

@@ -28,8 +28,8 @@ const (
 	NonWaking
 )
 
-// Tracker holds the counters of every function that this edge has seen in the function table, the list of
-// functions that the scaler publishes. It is safe for concurrent use.
+// Tracker holds the counters of every function that this edge has seen in the function table. It is safe for concurrent
+// use.
 type Tracker struct {
 	createdAt      time.Time
 	fullReportDue  atomic.Bool

@@ -32,7 +32,6 @@ func (e *Edge) Subscribe() (stop func()) {
 				_ = e.Bus.Respond(replySubject, e.RecentAttempts.Find(m)) // best effort
 			}
 		}),
-		// A share is a part of an event's deliveries that another edge delegates to this one.
 		subscribe(e, wire.SubjectEventShare+"."+e.Roster.Incarnation, e.EventPublisher.HandleShare),
 		e.Bus.OnReconnect(e.LoadTracker.RequestFullReport), // scalers may have missed reports
 	}

@@ -130,9 +130,8 @@ func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
 const maxStaleConns = 64
 
 const (
-	// shutdownNoticeTimeout is how much later than a replica an edge may learn that the replica is shutting
-	// down. The orchestrator signals the process directly, while the edge learns it through the function
-	// table, the scaler's published list of functions and replicas.
+	// shutdownNoticeTimeout is how much later than a replica an edge may learn that the replica is shutting down. The
+	// orchestrator signals the process directly, while the edge learns it through the function table.
 	shutdownNoticeTimeout = 150 * time.Millisecond
 	shutdownPollInterval  = 5 * time.Millisecond
 )

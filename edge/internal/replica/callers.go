@@ -10,8 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// addressOwner describes the replica or job run (one execution of a job) that has an IP address. It is used
-// to identify callers.
+// addressOwner describes the replica or job run that has an IP address. It is used to identify callers.
 type addressOwner struct {
 	name                  string // of its record in the function table
 	namespace             string

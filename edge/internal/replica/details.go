@@ -66,7 +66,6 @@ func (f *Function) Diagnosis(caller *access.Principal) string {
 	}
 	const maxDetails = 3
 	record := f.DetailedRecord().For(caller)
-	// Obstacles are the scaler's explanations of why no replica accepts calls.
 	details := slices.Clone(record.GetObstacles())
 	for _, r := range record.GetReplicas() {
 		if text := r.GetDetail(); text != "" && !slices.Contains(details, text) {

@@ -10,8 +10,7 @@ import (
 // connected from outside without credentials. An event without this header is private.
 const HeaderEventPublic = wire.HeaderEventPublic
 
-// A worker (a replica that connects to an edge by WebSocket) never responds to an event. The edge to which it
-// is connected responds on its behalf, with these statuses.
+// A worker never responds to an event. The edge to which it is connected responds on its behalf, with these statuses.
 const (
 	// StatusEventSent means that the event was written to the worker's connection.
 	StatusEventSent = http.StatusNoContent

@@ -6,9 +6,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// When a workload (such as a Kubernetes Deployment) takes the function name of connected workers, the queue
-// drops their registrations. The workers stay connected on standby, without getting calls. The edge registers
-// them again once the workload is gone and the queue holds no more async calls or dead letters for it.
+// When a workload takes the function name of connected workers, the queue drops their registrations. The workers stay
+// connected on standby, without getting calls. The edge registers them again once the workload is gone and the queue
+// holds no more async calls or dead letters for it.
 
 // standbyRetryInterval is how often the edge tries to register the workers on standby.
 const standbyRetryInterval = 2 * time.Second

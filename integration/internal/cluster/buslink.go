@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// BusLinks is a set of fault-injecting TCP proxies in front of the bus, the NATS servers embedded in the
-// queue nodes. The edges (reverse proxies) and scalers connect to the bus through them. BusLinks can
-// disconnect those clients, and it can drop, duplicate and reorder published messages. The queue nodes
-// publish in-process, so their messages pass a proxy only on the way to a subscriber.
+// BusLinks is a set of fault-injecting TCP proxies in front of the bus, the NATS servers embedded in the queue nodes.
+// The edges and scalers connect to the bus through them. BusLinks can disconnect those clients, and it can drop,
+// duplicate and reorder published messages. The queue nodes publish in-process, so their messages pass a proxy only on
+// the way to a subscriber.
 type BusLinks struct {
 	listeners []net.Listener // one per queue node, in order
 	ctx       context.Context

@@ -74,8 +74,8 @@ func (c *Cluster) Queues() []string {
 	return names
 }
 
-// Client returns a client for the whole queue, like the one that the edges (reverse proxies) use. Unlike
-// Node, it finds the Raft leader and retries. It is closed when the test ends.
+// Client returns a client for the whole queue, like the one that the edges use. Unlike Node, it finds the Raft leader
+// and retries. It is closed when the test ends.
 //
 // A busy machine can cause an election at any time, so by default the client waits for a leader for
 // testkit.Timeout(queueclient.LeaderWait).

@@ -24,8 +24,8 @@ type CallStatus struct {
 	LastError  *string
 }
 
-// AsyncClient submits async calls through the first edge (the SlimFaas proxy) and inspects their state. The
-// called functions run the recorder, a test server that logs every request; Records reads those logs.
+// AsyncClient submits async calls through the first edge and inspects their state. The called functions run the
+// recorder, a test server that logs every request; Records reads those logs.
 type AsyncClient struct {
 	T        *testing.T
 	Cluster  *cluster.Cluster

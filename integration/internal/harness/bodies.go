@@ -98,8 +98,7 @@ func (l LargeBodyClient) WaitForSuccess(id string) (s CallStatus) {
 	return AsyncClient{l.T, l.Cluster, l.Records, "large"}.WaitForFinalState(id, "Succeeded")
 }
 
-// TrackPeakMemory records the peak anonymous memory of each queue node and of both edges (proxies) until stop
-// is closed.
+// TrackPeakMemory records the peak anonymous memory of each queue node and of both edges until stop is closed.
 func (l LargeBodyClient) TrackPeakMemory(peakMiBByProcess map[string]int, stop <-chan struct{}) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

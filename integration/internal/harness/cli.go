@@ -36,8 +36,8 @@ func RunEdgeCommand(t *testing.T, env []string, args ...string) (string, error) 
 	return string(out), err
 }
 
-// CLI runs bin/slimfaas in the directory where a stack (the edges, scalers and queue nodes of one
-// installation) was started. No environment variable points to the stack, so the command has to discover it.
+// CLI runs bin/slimfaas in the directory where a stack was started. No environment variable points to the stack, so the
+// command has to discover it.
 type CLI struct {
 	t   *testing.T
 	Dir string

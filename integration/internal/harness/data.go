@@ -19,8 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// DataClient sends requests to the /data API, the key-value and file store of SlimFaas, through one edge
-// (proxy).
+// DataClient sends requests to the /data API, the key-value and file store of SlimFaas, through one edge.
 type DataClient struct {
 	T       *testing.T
 	Cluster *cluster.Cluster

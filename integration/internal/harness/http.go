@@ -86,8 +86,8 @@ type Problem struct {
 	Outcome string `json:"outcome"`
 }
 
-// ExpectProblem sends a request to the first edge (the SlimFaas proxy) and checks that the response has
-// wantStatus and a Problem body with a type, a detail and the same status. It returns that body.
+// ExpectProblem sends a request to the first edge and checks that the response has wantStatus and a Problem body with a
+// type, a detail and the same status. It returns that body.
 func ExpectProblem(
 	t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, wantStatus int,
 ) Problem {

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
 )
 
-// RunStatus is the state of a run (one execution of a job), as returned by /job/{name}/{id}.
+// RunStatus is the state of a run, as returned by /job/{name}/{id}.
 type RunStatus struct {
 	ID       string `json:"Id"`
 	Name     string
@@ -23,7 +23,7 @@ type RunStatus struct {
 	Output   *string
 }
 
-// JobClient starts job runs through the first edge (the SlimFaas proxy) and follows their state.
+// JobClient starts job runs through the first edge and follows their state.
 type JobClient struct {
 	T       *testing.T
 	Cluster *cluster.Cluster

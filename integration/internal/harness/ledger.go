@@ -14,10 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/internal/history"
 )
 
-// Enqueue submits one async call through an edge (the SlimFaas proxy) and returns an entry for a
-// history.Ledger, the list of the calls that clients sent and their outcomes. callLabel must be unique. It is
-// sent as the query parameter "key" and identifies the call in the function's request log. extraQuery is
-// appended to the URL, so it must start with "&".
+// Enqueue submits one async call through an edge and returns an entry for a history.Ledger, the list of the calls that
+// clients sent and their outcomes. callLabel must be unique. It is sent as the query parameter "key" and identifies the
+// call in the function's request log. extraQuery is appended to the URL, so it must start with "&".
 func Enqueue(c *cluster.Cluster, edgeIndex int, function, callLabel, extraQuery string) history.Attempt {
 	status, header, body, err := c.Send(edgeIndex, http.MethodPost,
 		"/async-function/"+function+"/work?key="+callLabel+extraQuery,

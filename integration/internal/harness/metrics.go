@@ -46,8 +46,8 @@ func RequirePrometheusTool(t *testing.T, name string) string {
 	return path
 }
 
-// ReadStats reads one of the JSON statistics endpoints from the first edge (the SlimFaas proxy) and decodes
-// it into T. It retries for up to 20 s until both steps succeed.
+// ReadStats reads one of the JSON statistics endpoints from the first edge and decodes it into T. It retries for up to
+// 20 s until both steps succeed.
 func ReadStats[T any](c *cluster.Cluster, path string) (resp T) {
 	c.Eventually(20*time.Second, path, func() error {
 		status, body, err := c.Get(0, path)

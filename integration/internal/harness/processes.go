@@ -22,8 +22,7 @@ func ClustersRunInParallel() bool { return cap(clusterSemaphore) > 1 && !testkit
 // larger.
 func RaceEnabled() bool { return strings.Contains(cluster.Bin(), "race") }
 
-// RestartEdge sends SIGTERM to an edge (a SlimFaas proxy) and waits until the process that the supervisor
-// starts in its place is ready.
+// RestartEdge sends SIGTERM to an edge and waits until the process that the supervisor starts in its place is ready.
 func RestartEdge(c *cluster.Cluster, edgeIndex int) {
 	oldPID := c.PID(fmt.Sprintf("edge-%d", edgeIndex))
 	c.Signal(fmt.Sprintf("edge-%d", edgeIndex), syscall.SIGTERM)

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// Function describes one function (a service behind SlimFaas) in a test's manifest. By default it runs the
-// recorder (integration/internal/recorder), an HTTP server that logs every request to a file.
+// Function describes one function in a test's manifest. By default it runs the recorder
+// (integration/internal/recorder), an HTTP server that logs every request to a file.
 type Function struct {
 	Name            string
 	Annotations     map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied

@@ -15,8 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// RunLog is the path of a file to which each run (one execution of a job) appends "+ NAME" when it starts and
-// "- NAME" when it finishes.
+// RunLog is the path of a file to which each run appends "+ NAME" when it starts and "- NAME" when it finishes.
 type RunLog string
 
 // NewRunLog returns a RunLog in a temporary directory.

@@ -17,9 +17,7 @@ import (
 // WorkerTimeout bounds the waits in worker tests that do not check timing.
 const WorkerTimeout = time.Minute
 
-// WorkerCluster wraps a cluster with helpers for tests of workers. A worker is a function that opens a
-// WebSocket to an edge (the SlimFaas proxy) and receives its calls over it. Package dialin implements the
-// test worker.
+// WorkerCluster wraps a cluster with helpers for tests of workers. Package dialin implements the test worker.
 type WorkerCluster struct {
 	T       *testing.T
 	Cluster *cluster.Cluster

@@ -13,9 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/internal/dialin"
 )
 
-// DepartedNames returns, sorted, the function names that no longer have a worker. A worker is a process that
-// connects over a WebSocket and registers under a function name. The queue service keeps that name after its
-// last worker has disconnected, and calls it "departed".
+// DepartedNames returns, sorted, the function names that no longer have a worker. The queue service keeps a worker's
+// function name after its last worker has disconnected, and calls it "departed".
 func (w WorkerCluster) DepartedNames() (names []string, err error) {
 	status, body, err := w.Cluster.Get(0, "/workers")
 	var entries []struct {

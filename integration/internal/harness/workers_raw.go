@@ -11,8 +11,7 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// PartnerAPIKey is the secret of the API key named "partner". In tests, external workers authenticate with
-// it. A worker is a function that connects to an edge (the SlimFaas proxy) over a WebSocket.
+// PartnerAPIKey is the secret of the API key named "partner". In tests, external workers authenticate with it.
 const PartnerAPIKey = "partner-0123456789abcdef"
 
 // ExternalIP is a loopback address that counts as external when EDGE_INTERNAL_CIDRS is 127.0.0.1.

@@ -122,7 +122,6 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	}
 	c.Log = disk.LimitFullDiskLines(c.Log)
 	a := &App{config: c, log: c.Log, functionTable: functiontable.New(), homeNamespaceNeeded: notify.NewSignal()}
-	// Leader returns the latest summary of the function table that the leading scaler has announced.
 	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })
 	if err := a.readSecrets(); err != nil {
 		return nil, err

@@ -25,9 +25,8 @@ func withRetryDelays(seconds ...int) func(*function.Specification) {
 	}
 }
 
-// In these tests, a grant assigns one attempt of an async call to an edge, the proxy that sends the request
-// to the function. The grant's fence is the attempt's fencing token. The edge reports the attempt's result,
-// and the queue acknowledges that with a code.
+// In these tests, a grant assigns one attempt of an async call to an edge. The grant's fence is the attempt's fencing
+// token. The edge reports the attempt's result, and the queue acknowledges that with a code.
 func TestAsyncCallSucceeds(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -293,9 +292,8 @@ func TestCallsOfDisconnectedEdgeAreRedelivered(t *testing.T) {
 	})
 }
 
-// A session is the queue's record of one edge process. An edge that connects under the same name with a new
-// incarnation ("b") has restarted, so the old session's attempts are retried without waiting for it to
-// expire.
+// An edge that connects under the same name with a new incarnation ("b") has restarted, so the old session's attempts
+// are retried without waiting for it to expire.
 func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -311,7 +309,6 @@ func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 			t.Fatalf("grant %v", grant)
 		}
 		expectElapsed(t, "the redelivery", start, 0)
-		// welcome is the queue's reply when an edge connects.
 		if edge.welcome.GetSession() == oldEdge.welcome.GetSession() {
 			t.Error("same session")
 		}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// checkHealth is the liveness check. It returns an error if the process should be restarted. The bus is the
-// embedded NATS server, and the connection to it is expected to close while the node shuts down (draining).
+// checkHealth is the liveness check. It returns an error if the process should be restarted. The connection to the bus
+// is expected to close while the node shuts down (draining).
 func (a *App) checkHealth() error {
 	select {
 	case <-a.busClient.Closed():
@@ -38,7 +38,6 @@ func (a *App) checkReady() error {
 	// A node may not vote while its data directory may lack data, such as when the directory is empty or is
 	// being refilled from the leader.
 	mayVote, noVoteReason := a.node.AdmissionStatus()
-	// sinceLeaderContact is negative if this node has never heard from a leader.
 	switch sinceLeaderContact := a.node.TimeSinceLeaderContact(); {
 	case !mayVote:
 		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", noVoteReason))

@@ -17,7 +17,7 @@ import (
 func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		// The client authenticates with the role of an edge, a proxy process.
+		// The client authenticates with the role of an edge.
 		client := c.clientAs("edge", c.waitForLeader())
 		request, err := proto.Marshal(&wire.StoredRequest{Method: "POST", Path: "/work"})
 		if err != nil {

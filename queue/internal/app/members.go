@@ -29,8 +29,6 @@ func memberToWire(m raftnode.Member) *wire.Member {
 // Membership returns the Raft membership in the types of package rpc.
 func (n nodeAdapter) Membership() rpc.Membership {
 	m := n.Node.Membership()
-	// IsPending is set while a membership change is uncommitted. IsLeader is set if this node is the Raft
-	// leader and has caught up with the log.
 	membership := rpc.Membership{
 		Version:            m.Version,
 		IsPending:          m.Pending,

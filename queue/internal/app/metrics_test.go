@@ -38,7 +38,7 @@ func TestFunctionCountersStartAtZero(t *testing.T) {
 			t.Errorf("before the first call:\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 
-		// Submit an async call, authenticated as an edge (the proxy process).
+		// Submit an async call, authenticated as an edge.
 		c.submitCall(c.clientAs("edge", leader), "fresh")
 		time.Sleep(3 * time.Second)
 		got := scrapeSeries()

@@ -90,7 +90,6 @@ func (n nodeAdapter) Cluster() *wire.ClusterResponse {
 	for _, m := range n.Members() {
 		member := memberToWire(m)
 		member.ClockSkewMs = clockSkews[m.Name].Milliseconds()
-		// SilentMs is the time since this node last heard from the member.
 		member.SilentMs = uint64(n.TimeSinceContact(m.Name).Milliseconds())
 		status.Members = append(status.Members, member)
 	}

@@ -167,7 +167,7 @@ func (c *cluster) submitCalls(n int) (ids [][]byte) {
 func (c *cluster) retryOnLeader(step func(wireconnect.QueueServiceClient) (bool, error)) {
 	c.t.Helper()
 	c.eventually("a response from the leader", func() bool {
-		// The client authenticates as an edge (a proxy process).
+		// The client authenticates as an edge.
 		ok, err := step(c.clientAs("edge", c.waitForLeader()))
 		if err != nil && connect.CodeOf(err) != connect.CodeUnavailable {
 			c.t.Fatal(err)

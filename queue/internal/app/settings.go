@@ -91,8 +91,7 @@ type Retention struct {
 	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long the async calls of a removed function wait for it to return before they become dead letters. Its stream subscriptions last at least this long. A worker function is removed this long after its last worker disconnects."`
 
 	// MaxDisconnectedWorkerNames limits how many function names are remembered after their last worker has
-	// disconnected. A worker is a client that connects to an edge to receive calls. A "key holder" is a
-	// client that is identified by its API key.
+	// disconnected. A "key holder" is a client that is identified by its API key.
 	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Maximum function names of disconnected workers that stay reserved per API key or namespace. Over the limit, the oldest names without stored calls are released. 0 means no limit."`
 }
 

@@ -64,7 +64,6 @@ func toDispatchFunction(storedName string, entry *functiontable.Entry) dispatch.
 			f.StopNotices[r.GetName()] = notice
 		}
 	}
-	// Awaited lists the dependencies of the function that are not ready yet.
 	if len(entry.Record.GetAwaited()) > 0 {
 		return f // report no ready replicas, so that no calls are dispatched
 	}
@@ -72,8 +71,7 @@ func toDispatchFunction(storedName string, entry *functiontable.Entry) dispatch.
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" &&
 			len(r.GetName()) <= maxReplicaNameLen {
 			f.ReadyReplicas = append(f.ReadyReplicas, r.GetName())
-			// A worker is a replica that connects to an edge (a proxy node) to receive calls, so only that
-			// edge can reach it. GetSession identifies the edge, by the ID of its session with the queue.
+			// Only the edge to which a worker is connected can reach it. The session identifies that edge.
 			if worker := r.GetWorker(); worker != nil {
 				if f.WorkerSessions == nil {
 					f.WorkerSessions = map[string]uint64{}

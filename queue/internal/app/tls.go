@@ -21,7 +21,6 @@ func (a *App) openTLS() (err error) {
 	if err != nil || a.tlsFiles != nil {
 		return err
 	}
-	// The bus is the embedded NATS server, and routes are its connections to the other queue nodes.
 	listeners := []struct{ name, address string }{{"raft", c.RaftAddress}, {"API", c.APIAddress}, {"bus", c.BusAddress}}
 	if a.secrets.routesPassword != "" { // with a password, even a single node listens for bus routes
 		listeners = append(listeners, struct{ name, address string }{"routes", c.RoutesAddress})
@@ -45,7 +44,7 @@ func (a *App) openTLS() (err error) {
 //   - api: the RPC API
 //   - busClients: clients of the embedded NATS server (the bus)
 //   - busRoutes: NATS connections between queue nodes
-//   - tablePull: this node's requests for the function table, the list of functions and their replicas
+//   - tablePull: this node's requests for the function table
 type linkTLSConfigs struct {
 	api, busClients, busRoutes, tablePull *tls.Config
 }

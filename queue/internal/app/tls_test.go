@@ -46,7 +46,6 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	})
 	leader := c.waitForLeader()
 	for _, node := range c.nodes {
-		// A route is a connection between the message bus servers of two nodes.
 		c.eventually("routes to both others", func() bool { return len(node.busServer.ConnectedPeerNames()) == 2 })
 	}
 	edgeDir := t.TempDir()

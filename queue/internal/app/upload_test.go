@@ -11,9 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// putPartOp returns the operation that stores one part of a call's body. id is the ID of the call, and parts
-// are numbered from 0. session is the ID under which the uploading edge (proxy process) is registered with
-// the queue.
+// putPartOp returns the operation that stores one part of a call's body. id is the ID of the call, and parts are
+// numbered from 0. session is the ID under which the uploading edge is registered with the queue.
 func putPartOp(id []byte, session uint64, number uint32, data []byte) *wire.Op {
 	return &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{Id: id, Session: session, Number: number, Data: data}}}
 }

@@ -13,10 +13,9 @@ import (
 )
 
 const (
-	// maxUploadIdleTimeout is the longest time that an upload may go without a new part. An edge (a proxy
-	// process) forwards a large file to the queue in chunks, called parts. The timeout drops the parts from a
-	// crashed edge within a minute. It must exceed 45 s, which is how long an edge waits for its HTTP client
-	// to send each part.
+	// maxUploadIdleTimeout is the longest time that an upload may go without a new part. An edge forwards a large file
+	// to the queue in chunks, called parts. The timeout drops the parts from a crashed edge within a minute. It must
+	// exceed 45 s, which is how long an edge waits for its HTTP client to send each part.
 	maxUploadIdleTimeout = 55 * time.Second
 	// readerGracePeriod is how long the parts of a file are kept for an edge that is about to start or resume
 	// reading.
@@ -32,7 +31,6 @@ func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {
 	c := &wire.DataCommand{
 		NowUnixMs: now.UnixMilli(),
 		Command: &wire.DataCommand_Part{Part: &wire.DataPart{
-			// EndUnixMs is when the upload is dropped unless another part arrives.
 			Id:        p.GetId(),
 			Number:    p.GetNumber(),
 			Data:      p.GetData(),
@@ -57,7 +55,6 @@ func DropUploadCommand(id []byte) (raftcmd.Command, error) {
 // pinFile keeps the parts of a file from being freed for readerGracePeriod. The response to a GET only
 // describes the file, and the edge needs that time to request the content with ReadFile.
 func (s *Service) pinFile(key datafsm.ItemKey, item *datafsm.Item) error {
-	// item.Seq is the sequence number under which the file's parts are stored.
 	s.readers.expectReader(item.Seq, time.Now())
 	if s.getItem(key).ETag != item.ETag { // replaced or deleted before it was pinned, so its parts may have been freed
 		return ErrFileGone

@@ -62,8 +62,6 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 		return nil, badRequestf("If-Match and If-None-Match must be * or an ETag from an earlier response, such as \"17\".")
 	}
 	if key := r.GetIdempotencyKey(); key != "" {
-		// Digest is the hash under which the idempotency key is stored. Request is a hash of this write,
-		// which reveals when the key is reused for a different one. EndUnixMs is when the key expires.
 		w.Key = &wire.DataKey{
 			Digest: digestOf(r.GetTable(), r.GetNamespace(), requestedID, key),
 			Request: digestOf(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
@@ -72,8 +70,7 @@ func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error)
 			MaxKeys:   r.service.limits.MaxIdempotencyKeys,
 		}
 		if w.GetKeepEnd() {
-			// KeepEnd is ttlMode=create. It is hashed only when set, so that the digests of all other writes
-			// match those of earlier releases.
+			// KeepEnd is hashed only when set, so that the digests of all other writes match those of earlier releases.
 			w.Key.Request = digestOf(w.Key.GetRequest(), "create")
 		}
 	}

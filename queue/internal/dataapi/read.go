@@ -99,8 +99,8 @@ func (r *dataRequest) writeContent(key datafsm.ItemKey, item *datafsm.Item) (err
 	var body []byte
 	switch {
 	case item.Parts > 0: // a large file, which the edge streams separately
-		// Keep the file's parts from being freed before the edge (the proxy node that forwarded the request)
-		// has read them. Setting r.file tells the edge to fetch them.
+		// Keep the file's parts from being freed before the edge has read them. Setting r.file tells the edge to fetch
+		// them.
 		if err := r.service.pinFile(key, item); err != nil {
 			return err
 		}

@@ -38,8 +38,8 @@ func (s *Service) RunSweeper(ctx context.Context) {
 	// A restored backup does not know the ETags that were issued after it was taken. So that none is reused,
 	// the leader then raises the ETag counter to a minimum, the sequence floor.
 	floorGoroutine.Go(func() { s.commitSequenceFloor(ctx) })
-	// Edges (the proxies) may resume file reads that they began on the previous leader. If any data is
-	// stored, they get readerGracePeriod to do so before a file is freed.
+	// Edges may resume file reads that they began on the previous leader. If any data is stored, they get
+	// readerGracePeriod to do so before a file is freed.
 	var mayHaveReaders bool
 	s.viewState(func(state *datafsm.State) { mayHaveReaders = state.UsedBytes() > 0 })
 	freeNotBefore := time.Now()
@@ -89,8 +89,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 		freeCount := len(commands)
 		switch {
 		case hasExpiry && nextExpiryUnixMs <= now.UnixMilli():
-			// Expire is the maximum number of items to remove. s.pacer keeps it small unless writes need the
-			// space.
+			// s.pacer keeps the number of items to remove small unless writes need the space.
 			batchSize := s.pacer.startBatch(now)
 			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: batchSize}})
 		// Nothing has expired, but there are files to free.

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// replicaSkipDuration is how long a replica is skipped after an edge (a proxy process, which delivers calls)
-// has released a call meant for it, that is, given the call back unsent.
+// replicaSkipDuration is how long a replica is skipped after an edge has released a call meant for it, that is, given
+// the call back unsent.
 const replicaSkipDuration = 200 * time.Millisecond
 
 // assigner makes the Raft leader's scheduling decisions. Chiefly it issues grants, each of which permits one
@@ -21,9 +21,8 @@ const replicaSkipDuration = 200 * time.Millisecond
 // timers, and the commands to propose next. It is built from the state machine when the node becomes leader,
 // and then follows every change.
 //
-// A session is the registration of an edge or a scaler (the process that sets replica counts) with the queue,
-// and expires without heartbeats. The function table lists the deployed functions with their replicas and
-// their settings, which the code calls the spec.
+// The function table lists the deployed functions with their replicas and their settings, which the code calls the
+// spec.
 //
 // Apart from the send queues of edge streams, the assigner has no side effects: the time is an argument,
 // nothing blocks, and its owner does the locking.
@@ -149,7 +148,6 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 			if c.Lock.Session == 0 {
 				a.overrideOrLockChangedIndex = index
 			}
-		// A kind is a pluggable state machine, such as the one for jobs.
 		case fsm.TopicKind:
 			if c.KindChange.Kind == job.Kind.Number {
 				a.jobsChangedIndex = index

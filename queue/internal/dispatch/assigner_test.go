@@ -14,10 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// These tests drive the assigner, which gives queued async calls to edges, the proxies that deliver them to a
-// function's replicas. A grant tells an edge to make one attempt at a call, and its Fence (the index of the
-// grant's log entry) identifies that attempt. An attempt holds one of its function's concurrency slots
-// (usedSlots), and counts toward its edge's load until its outcome is decided.
+// These tests drive the assigner, which gives queued async calls to edges. A grant tells an edge to make one attempt at
+// a call, and its Fence (the index of the grant's log entry) identifies that attempt. An attempt holds one of its
+// function's concurrency slots (usedSlots), and counts toward its edge's load until its outcome is decided.
 //
 // The numbers passed to setFunction are the concurrency limits in total and per replica, and the names after
 // them are the ready replicas. The number passed to connectEdge is the edge's maximum load. Every function
@@ -98,8 +97,7 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	}
 }
 
-// The function table is the leader's copy of all functions and their replicas. It is synced once it has been
-// received in full.
+// The function table is synced once it has been received in full.
 func TestGrantRequiresSyncedTableAndReadyReplica(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

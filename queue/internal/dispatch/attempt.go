@@ -11,10 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// attempt is the Raft leader's record of one delivery of a call to a replica of its function. Either an edge
-// (a proxy process) is delivering the call, having received a grant (the permission to make this attempt), or
-// the replica has responded with 202 and will report the result in a callback. The leader normally sends
-// grants on a long-lived RPC stream that each edge keeps open.
+// attempt is the Raft leader's record of one delivery of a call to a replica of its function. Either an edge is
+// delivering the call, having received a grant, or the replica has responded with 202 and will report the result in a
+// callback. The leader normally sends grants on a long-lived RPC stream that each edge keeps open.
 //
 // A replica is "busy" when it responds with a status, such as 429, that asks for the call to come back later.
 type attempt struct {
@@ -78,8 +77,7 @@ type pendingGrant struct {
 	callHasChanged, callMayStart bool
 }
 
-// session is the leader's view of a lease that an edge or a scaler (the process that scales functions) keeps
-// alive with heartbeats.
+// session is the leader's view of a lease that an edge or a scaler keeps alive with heartbeats.
 type session struct {
 	fsm.Session
 	lastSeenAt time.Time

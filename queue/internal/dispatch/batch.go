@@ -13,9 +13,8 @@ import (
 // entry, to leave space for other proposals.
 const maxBatchCommands = 512
 
-// batch is one proposal of the assigner (the leader's in-memory scheduler) to the Raft log. Its grants each
-// permit an edge (a reverse proxy process, represented by its session) to make one attempt to deliver a call.
-// An attempt holds a slot, one unit of its function's concurrency limit. The Finish commands, which end
+// batch is one proposal of the assigner to the Raft log. Its grants each permit an edge to make one attempt to deliver
+// a call. An attempt holds a slot, one unit of its function's concurrency limit. The Finish commands, which end
 // attempts, come first, so that the grants that follow may use the slots they free.
 type batch struct {
 	commands         []raftcmd.Command // one per element of the slices below, in the order of the fields
@@ -60,8 +59,8 @@ func (a *assigner) takeBatch(now time.Time) batch {
 	drops, commands := a.uploads.takeDrops(maxBatchCommands - len(b.commands))
 	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
-	// Orphan grants are for the calls of functions that were deleted long ago. They start an attempt only so
-	// that it can be finished at once, which turns the call into a dead letter (a permanently failed call).
+	// Orphan grants are for the calls of functions that were deleted long ago. They start an attempt only so that it
+	// can be finished at once, which turns the call into a dead letter.
 	n = min(len(a.orphanGrants), maxBatchCommands-len(b.commands))
 	b.grants = append(b.grants, a.orphanGrants[:n]...)
 	a.orphanGrants = dropFirst(a.orphanGrants, n)
@@ -112,7 +111,7 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 			}
 			continue // the queue becomes runnable again when a slot is released or the function changes
 		}
-		// A worker is a replica that connects to an edge to receive calls. Prefer that edge, to save a hop.
+		// Prefer the edge to which the worker is connected, to save a hop.
 		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
 			edge = workerEdge
 		}

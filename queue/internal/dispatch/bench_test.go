@@ -30,8 +30,8 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 	}
 }
 
-// BenchmarkCallLifecycle measures accepting, granting and finishing one call, without a Raft log or network.
-// A grant permits an edge (the reverse proxy) to deliver the call to a replica.
+// BenchmarkCallLifecycle measures accepting, granting and finishing one call, without a Raft log or network. A grant
+// permits an edge to deliver the call to a replica.
 func BenchmarkCallLifecycle(b *testing.B) {
 	fx := newFixture(b)
 	// The function, its one replica "f-0" and the edge each allow 1000 concurrent calls.

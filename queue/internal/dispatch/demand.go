@@ -90,7 +90,6 @@ func (q *functionQueue) currentDemand(now time.Time) *wire.FunctionDemand {
 		Blocked:  q.counts.blocked,
 	}
 	d.WorkingReplicas, d.Abandoned = q.workingReplicas()
-	// NextTryInMs is the time until the earliest delayed call may be attempted.
 	if dueAtMs, ok := q.nextDueTime(); ok {
 		d.HasNextTry = true
 		d.NextTryInMs = uint64(max(0, dueAtMs-now.UnixMilli()))

@@ -13,15 +13,13 @@ import (
 // capacity, and registers them in pendingGrants. The caller proposes the returned grant together with the
 // call. The result is nil if the call cannot start immediately.
 //
-// An edge is a proxy node: it submits calls and sends them to replicas. sessionID identifies its session with
-// the queue.
+// sessionID identifies the edge's session with the queue.
 func (a *assigner) tryReserveDirectGrant(
 	id raftcmd.ID, function string, sessionID uint64, now time.Time,
 ) *pendingGrant {
 	edge := a.sessions[sessionID]
-	// The function table (the list of deployed functions) must have been received, and no function may have a
-	// queued call that could start first. The edge must be connected and have capacity for another attempt;
-	// edge.load counts the attempts assigned to it.
+	// The function table must have been received, and no function may have a queued call that could start first. The
+	// edge must be connected and have capacity for another attempt; edge.load counts the attempts assigned to it.
 	if !a.tableSynced || len(a.runnableQueues) > 0 || edge == nil || edge.isExpiring || edge.stream == nil ||
 		edge.stream.closed ||
 		edge.load >= int(edge.capacity) {
@@ -39,8 +37,7 @@ func (a *assigner) tryReserveDirectGrant(
 	if !ok {
 		return nil
 	}
-	// A worker is a replica that opens a connection to one edge and receives its calls over it. If that is
-	// not the submitting edge, the call must take the usual way through the queue.
+	// If the worker is not connected to the submitting edge, the call must take the usual way through the queue.
 	if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil && workerEdge != edge {
 		return nil
 	}
@@ -61,9 +58,9 @@ func (a *assigner) tryReserveDirectGrant(
 	return pending
 }
 
-// issueDirectGrant returns the grant (the permission to make the attempt) to send in the response to a submitted
-// call, or nil if the attempt with this fencing token is no longer valid. If that response is lost, the
-// edge's heartbeats reveal the missing grant, as for any other grant.
+// issueDirectGrant returns the grant to send in the response to a submitted call, or nil if the attempt with this
+// fencing token is no longer valid. If that response is lost, the edge's heartbeats reveal the missing grant, as for
+// any other grant.
 func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
 	att := a.attempts[id]
 	// A finishCommand means that the attempt's outcome is already decided.
@@ -79,12 +76,11 @@ func (a *assigner) issueDirectGrant(id raftcmd.ID, fence uint64, now time.Time) 
 	}
 	a.markSent(att, now)
 	return &wire.Grant{
-		Id:       id[:],
-		Function: att.functionQueue.tableName(),
-		Workload: att.functionQueue.Workload,
-		Fence:    fence,
-		Replica:  att.Replica,
-		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
+		Id:         id[:],
+		Function:   att.functionQueue.tableName(),
+		Workload:   att.functionQueue.Workload,
+		Fence:      fence,
+		Replica:    att.Replica,
 		DeadlineMs: uint64(attemptTimeout(a.retryPolicyFor(att).spec).Milliseconds()),
 		TryNumber:  att.Attempts,
 		MaxTries:   att.announcedMaxAttempts(),

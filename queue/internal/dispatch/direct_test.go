@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// acceptWithDirectGrant submits a call to the named function through the edge (proxy) with session s, which
-// offers to make the first attempt itself. A grant tells an edge to make an attempt. It normally goes out on
-// the edge's stream, but a direct grant is returned in the response to the submission.
+// acceptWithDirectGrant submits a call to the named function through the edge with session s, which offers to make the
+// first attempt itself. A grant tells an edge to make an attempt. It normally goes out on the edge's stream, but a
+// direct grant is returned in the response to the submission.
 //
 // If the call can start at once, a concurrency slot is reserved for it, and a Grant command is committed in
 // the same log entry as its Accept. reserved is then that reservation, and grantResult the command's result.
@@ -42,7 +42,6 @@ func (fx *fixture) completeReservation(reservation *pendingGrant, grantResult *f
 		fx.assigner.rollBackGrant(reservation, reservation.seq != 0)
 		return nil
 	}
-	// IssuedID is the attempt's fencing token.
 	return fx.assigner.issueDirectGrant(reservation.id, grantResult.IssuedID, fx.now)
 }
 

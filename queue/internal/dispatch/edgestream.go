@@ -6,7 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// outboundItem is an item to send to an edge (a proxy node). Exactly one of its fields is set.
+// outboundItem is an item to send to an edge. Exactly one of its fields is set.
 type outboundItem struct {
 	// message is sent as it is. DeliverDown is the type of all messages from the queue to an edge.
 	message *wire.DeliverDown
@@ -19,8 +19,8 @@ type outboundItem struct {
 // grants.
 const maxOutboundItems = 16 << 10
 
-// edgeStream is the leader's side of the stream to an edge: a bounded send queue, which the assigner (the
-// scheduler of calls) fills, and a signal for the goroutine that writes the items to the network.
+// edgeStream is the leader's side of the stream to an edge: a bounded send queue, which the assigner fills, and a
+// signal for the goroutine that writes the items to the network.
 type edgeStream struct {
 	outbox     []outboundItem
 	closed     bool

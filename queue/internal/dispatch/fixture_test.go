@@ -113,11 +113,10 @@ func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOpti
 	return id
 }
 
-// connectEdge opens a session for an edge, a proxy that delivers calls to replicas, and attaches a stream to
-// it. The edge can make up to capacity attempts at a time.
+// connectEdge opens a session for an edge and attaches a stream to it. The edge can make up to capacity attempts at a
+// time.
 func (fx *fixture) connectEdge(name string, capacity uint32) *session {
 	r := fx.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
-	// IssuedID is the ID of the new session, and "queue-0" the name of this queue node.
 	s := fx.assigner.sessions[r[0].IssuedID]
 	fx.assigner.attachStream(s, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: capacity}}, "queue-0", fx.now)
 	return s

@@ -11,14 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Function is the dispatcher's view of an entry in the function table, the list of all functions and their
-// replicas. Scalers publish the table, and edges (the proxy nodes) send calls to the replicas.
+// Function is the dispatcher's view of an entry in the function table. Scalers publish the table, and edges send calls
+// to the replicas.
 type Function struct {
 	Name          string                  // the name under which its calls are stored
 	Spec          *function.Specification // nil if the function is not in the function table
 	ReadyReplicas []string                // names of the replicas that may be called
-	// WorkerSessions maps each replica that is a worker (one that connects to an edge to receive calls) to
-	// the session ID of that edge.
+	// WorkerSessions maps each replica that is a worker to the session ID of that edge.
 	WorkerSessions map[string]uint64
 	// StopNotices explains, by name, why replicas are stopped although they have work in progress.
 	StopNotices map[string]string

@@ -33,9 +33,8 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 	}
 }
 
-// expireOrphans dead-letters calls that have waited too long for a function that is no longer in the function
-// table, the list of functions that the scaler publishes. Both the call's age and the function's absence, as
-// timed by this leader, must have reached OrphanedCallTimeout.
+// expireOrphans dead-letters calls that have waited too long for a function that is no longer in the function table.
+// Both the call's age and the function's absence, as timed by this leader, must have reached OrphanedCallTimeout.
 func (d *Dispatcher) expireOrphans(a *assigner) {
 	var candidates []queuedCall
 	d.config.Raft.View(func(m *fsm.Machine) {

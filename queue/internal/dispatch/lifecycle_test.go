@@ -27,8 +27,7 @@ func (fx *fixture) respondBusy(s *session, att *attempt, status uint32, retryAft
 // unixMsAfter returns the simulated time d from now, in Unix milliseconds.
 func (fx *fixture) unixMsAfter(d time.Duration) int64 { return fx.now.Add(d).UnixMilli() }
 
-// In these tests, a call is granted when one of its attempts is assigned to an edge, the proxy that sends the
-// request to the function.
+// In these tests, a call is granted when one of its attempts is assigned to an edge.
 func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
@@ -53,7 +52,6 @@ func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	fx.wantOnlyGrant(edge, delayed)
 }
 
-// A dead letter is a call that has failed permanently (fsm.Dead).
 func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)

@@ -7,8 +7,7 @@ type Limits struct {
 	// FinishedCallRetention is how long succeeded and cancelled calls are retained. It is at least
 	// minFinishedCallRetention.
 	FinishedCallRetention time.Duration
-	// DeadLetterRetention is how long dead letters, the calls that have failed permanently, are retained. The
-	// default is 7 days.
+	// DeadLetterRetention is how long dead letters are retained. The default is 7 days.
 	DeadLetterRetention time.Duration
 	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
 	MaxFinishedCalls uint64

@@ -38,7 +38,6 @@ func TestLongestWaitCountsFromDueTime(t *testing.T) {
 	fx.commit(raftcmd.Expire{ID: delayed})
 	checkWaits("the call is a dead letter", map[string]time.Duration{})
 	fx.advanceClock(time.Hour)
-	// Redrive returns a dead letter (a call that failed permanently) to its queue.
 	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "asleep", ID: delayed}})
 	fx.advanceClock(time.Second)
 	checkWaits("redriven a second ago", map[string]time.Duration{"asleep": time.Second})

@@ -52,10 +52,9 @@ func (a *assigner) findOrphans(now time.Time) []queuedCall {
 // expireOrphans turns the calls in expiredIDs into dead letters. These are the results of findOrphans that
 // were enqueued at least OrphanedCallTimeout ago.
 //
-// For each, it proposes a grant (the command that starts a delivery attempt) that is never sent to an edge.
-// Once the grant is committed, finishOrphan fails the attempt. A grant needs a live session of an edge or a
-// scaler as its owner, and any will do. If there is none, nothing happens, since the calls could not have
-// been delivered either.
+// For each, it proposes a grant that is never sent to an edge. Once the grant is committed, finishOrphan fails the
+// attempt. A grant needs a live session of an edge or a scaler as its owner, and any will do. If there is none, nothing
+// happens, since the calls could not have been delivered either.
 func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) {
 	var ownerSession *session
 	for _, s := range a.sessions {

@@ -16,8 +16,8 @@ const (
 	// defaultAttemptTimeout limits an attempt, one delivery of a queued call, when the function sets no
 	// timeout or no longer exists.
 	defaultAttemptTimeout = 120 * time.Second
-	// timeoutGrace is how long after an attempt's timeout the Raft leader ends the attempt itself. Normally
-	// the edge (the proxy that sends the request to the function) has reported the timeout by then.
+	// timeoutGrace is how long after an attempt's timeout the Raft leader ends the attempt itself. Normally the edge
+	// has reported the timeout by then.
 	timeoutGrace = 5 * time.Second
 
 	// A function's Retry-After is clamped to this range.
@@ -199,7 +199,6 @@ func (p retryPolicy) retryOrFail(nowMs int64, status uint32, reason string) raft
 		}
 		return p.failIfExpired(finish)
 	}
-	// TimeoutRetries holds the delay before each retry, in seconds.
 	delays := p.spec.Configuration.DefaultAsync.TimeoutRetries
 	if int(p.attemptCount) > len(delays) {
 		finish.Outcome = raftcmd.OutcomeDead

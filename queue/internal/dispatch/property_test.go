@@ -14,9 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// For any order of events, no limit is exceeded, every concurrency slot belongs to an attempt or to a
-// proposed grant (the Raft command that starts an attempt), every call that is not running is in its
-// function's queue, and all calls eventually finish.
+// For any order of events, no limit is exceeded, every concurrency slot belongs to an attempt or to a proposed grant,
+// every call that is not running is in its function's queue, and all calls eventually finish.
 func TestRandomEventsPreserveInvariants(t *testing.T) {
 	testkit.SkipUnderRace(t)
 	t.Parallel()
@@ -37,7 +36,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			// The arguments are the concurrency limits, in total and per replica, and the ready replicas.
 			fx.setFunction(n, 1+random.IntN(4), 1+random.IntN(2), n+"-0", n+"-1")
 		}
-		// An edge is a proxy that makes the attempts granted to it; these two can make 3 and 5 at a time.
+		// These two edges can make 3 and 5 attempts at a time.
 		edges := []*session{fx.connectEdge("edge-0", 3), fx.connectEdge("edge-1", 5)}
 		var sentAttempts []*attempt
 		var uncommittedBatches []batch

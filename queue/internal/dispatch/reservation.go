@@ -8,11 +8,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Reservation holds a concurrency slot of a replica for an async call while the call is being accepted. It
-// lets the Grant command, which starts the first attempt, go into the same Raft log entry as the Accept
-// command, which stores the call. The attempt is made by the edge (proxy process) that submitted the call and
-// still has the payload in memory. Dispatcher.CompleteReservation must be called exactly once for each
-// Reservation.
+// Reservation holds a concurrency slot of a replica for an async call while the call is being accepted. It lets the
+// Grant command, which starts the first attempt, go into the same Raft log entry as the Accept command, which stores
+// the call. The attempt is made by the edge that submitted the call and still has the payload in memory.
+// Dispatcher.CompleteReservation must be called exactly once for each Reservation.
 type Reservation struct {
 	// assigner is the leader's scheduling state in which the slot was reserved. It is replaced whenever the
 	// node becomes the leader again.

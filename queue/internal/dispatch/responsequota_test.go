@@ -66,7 +66,6 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 			}
 			continue
 		}
-		// StoredAnswer is the stored form of a response. Omitted holds the reason why its body was not kept.
 		var stored wire.StoredAnswer
 		if err := proto.Unmarshal(finish.Response, &stored); err != nil {
 			t.Fatalf("decoding response %d: %v", i, err)

@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	// maxEdgeCapacity caps the number of grants that an edge may ask to have at a time. A grant is the
-	// permission to make one attempt to deliver a call.
+	// maxEdgeCapacity caps the number of grants that an edge may ask to have at a time.
 	maxEdgeCapacity = 8192
 	// lostGrantThreshold is the number of consecutive lists of an edge's grants from which a grant has to be
 	// missing before it is considered lost.
@@ -26,8 +25,8 @@ const (
 	codeStale = wire.Code_CODE_STALE
 )
 
-// onSessionChanged handles a session that was opened or ended in the state machine. A session registers an
-// edge (a proxy process, which delivers calls) or a scaler with the queue, and expires unless it is renewed.
+// onSessionChanged handles a session that was opened or ended in the state machine. A session registers an edge or a
+// scaler with the queue, and expires unless it is renewed.
 func (a *assigner) onSessionChanged(s fsm.Session, now time.Time) {
 	existing := a.sessions[s.ID]
 	switch {
@@ -54,9 +53,8 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 	}
 }
 
-// findSession returns the live session with the given name and incarnation (the ID of one run of the
-// process), or nil. A session with isExpiring set is not live: it has already timed out, and only the log
-// entry that ends it is outstanding.
+// findSession returns the live session with the given name and incarnation, or nil. A session with isExpiring set is
+// not live: it has already timed out, and only the log entry that ends it is outstanding.
 func (a *assigner) findSession(name, incarnation string) *session {
 	for _, s := range a.sessions {
 		if s.Name == name && s.Incarnation == incarnation && !s.isExpiring {
@@ -89,7 +87,6 @@ func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now 
 	}
 	s.lastSeenAt = now
 	s.stream = newEdgeStream()
-	// MaxHeld is the number of grants that the edge accepts at a time, and Held lists those that it has.
 	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxEdgeCapacity)
 	s.supportsBroadcasts = hello.GetSupportsBroadcasts()
 	a.connectedEdges = append(a.connectedEdges, s)
@@ -130,7 +127,6 @@ func (a *assigner) detachStream(s *session, stream *edgeStream, unsent []outboun
 	}
 	for _, item := range unsent {
 		att := item.grant
-		// finishCommand is set once the outcome of the attempt has been decided.
 		if att == nil || a.attempts[att.ID] != att || att.grantSent || att.finishCommand != nil {
 			continue
 		}

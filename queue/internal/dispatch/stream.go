@@ -19,8 +19,8 @@ const finalSendTimeout = time.Second
 // maxNameLength is the maximum length in bytes of a name, incarnation or address that an edge sends.
 const maxNameLength = 253
 
-// ErrInvalidHello means that the first message of a stream is not a wire.Hello, or lacks the edge's name or
-// its incarnation (the ID of the current process).
+// ErrInvalidHello means that the first message of a stream is not a wire.Hello, or lacks the edge's name or its
+// incarnation.
 var ErrInvalidHello = errors.New(
 	"stream must begin with a hello message with a name and an incarnation of at most 253 bytes each")
 
@@ -37,9 +37,8 @@ type EdgeConn interface {
 	Abort()
 }
 
-// Deliver serves the stream on which one edge (a reverse proxy process) is given async calls to deliver. It
-// runs until the stream, the edge's session (its registration in the replicated state) or this node's
-// leadership ends.
+// Deliver serves the stream on which one edge is given async calls to deliver. It runs until the stream, the edge's
+// session or this node's leadership ends.
 func (d *Dispatcher) Deliver(ctx context.Context, conn EdgeConn) error {
 	firstMessage, err := conn.Receive()
 	if err != nil {
@@ -55,7 +54,6 @@ func (d *Dispatcher) Deliver(ctx context.Context, conn EdgeConn) error {
 		d.log.Debug("stream refused", "edge", hello.GetName(), "err", err)
 		return d.sendRedirect(conn)
 	}
-	// Held lists the attempts that the edge still has in progress from an earlier stream.
 	d.log.Info("edge attached", "edge", s.Name, "session", s.ID, "holds", len(hello.GetHeld()))
 	writerDone := make(chan struct{})
 	var wg sync.WaitGroup
@@ -140,7 +138,6 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 	var stream *edgeStream
 	d.withAssigner(a, func(now time.Time) {
 		s = a.sessions[id]
-		// isExpiring means that the session has timed out, but its end is not committed yet.
 		if s != nil && !s.isExpiring && !d.draining {
 			stream = a.attachStream(s, hello, d.config.NodeName, now)
 		}
@@ -241,8 +238,6 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	var spec *function.Specification
 	isLeader := d.withAssigner(a, func(now time.Time) {
 		shouldSend, timeout = a.tryBeginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
-		// tableName is the name by which edges know the function. Workload is the name.namespace of its
-		// Kubernetes workload, or empty.
 		functionName, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 		_, isForWorker = att.functionQueue.WorkerSessions[att.Replica]
 		spec = att.functionQueue.Spec
@@ -280,13 +275,11 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	defer d.withAssigner(a, func(now time.Time) { a.markSent(att, now) })
 	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
-		// Fence is the fencing token that identifies the attempt.
-		Id:       att.ID[:],
-		Function: functionName,
-		Workload: workload,
-		Fence:    att.Fence,
-		Replica:  att.Replica,
-		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
+		Id:         att.ID[:],
+		Function:   functionName,
+		Workload:   workload,
+		Fence:      att.Fence,
+		Replica:    att.Replica,
 		DeadlineMs: uint64(timeout.Milliseconds()),
 		TryNumber:  att.Attempts,
 		MaxTries:   att.announcedMaxAttempts(),

@@ -7,10 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// uploadTracker times out uploads, on the Raft leader. An upload is a large request body that an edge (a
-// proxy process) stores in parts before it submits the call. An abandoned upload is normally dropped when the
-// edge's session with the queue ends. The timeout covers an edge that keeps its session but stops sending
-// parts.
+// uploadTracker times out uploads, on the Raft leader. An upload is a large request body that an edge stores in parts
+// before it submits the call. An abandoned upload is normally dropped when the edge's session with the queue ends. The
+// timeout covers an edge that keeps its session but stops sending parts.
 type uploadTracker struct {
 	byID         map[raftcmd.ID]*trackedUpload
 	idleTimeout  time.Duration    // an upload without a new part for this long is dropped

@@ -8,8 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// putPart commits one part of the upload with this ID. An upload is a large request body that an edge (proxy)
-// stores in parts before it becomes a call. owner is that edge's session.
+// putPart commits one part of the upload with this ID. An upload is a large request body that an edge stores in parts
+// before it becomes a call. owner is that edge's session.
 func (fx *fixture) putPart(id byte, owner *session, partNumber uint32) {
 	fx.t.Helper()
 	if r := fx.commit(raftcmd.PutPart{
@@ -88,8 +88,7 @@ func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	fx.putPart(1, edge, 0)
 	fx.now = fx.now.Add(time.Minute)
 	edge.lastSeenAt = fx.now
-	// The assigner is the leader's scheduler. Its tick finds the idle upload, and takeBatch returns the
-	// commands that it wants to propose.
+	// The tick finds the idle upload, and takeBatch returns the commands that the assigner wants to propose.
 	fx.assigner.tick(fx.now)
 	b := fx.assigner.takeBatch(fx.now)
 	if len(b.uploadDrops) != 1 {

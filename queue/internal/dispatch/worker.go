@@ -1,9 +1,8 @@
 package dispatch
 
-// edgeForWorker returns the session of the edge to which a worker is connected, so that the call need not
-// pass through a second edge. An edge is a proxy node, and a worker is a replica that connects to one to
-// receive calls. edgeForWorker returns nil, meaning that any edge will do, if the replica is not a worker or
-// its edge is disconnected or has no capacity for another attempt.
+// edgeForWorker returns the session of the edge to which a worker is connected, so that the call need not pass through
+// a second edge. edgeForWorker returns nil, meaning that any edge will do, if the replica is not a worker or its edge
+// is disconnected or has no capacity for another attempt.
 func (a *assigner) edgeForWorker(q *functionQueue, replica string) *session {
 	sessionID, isWorker := q.WorkerSessions[replica]
 	if !isWorker {

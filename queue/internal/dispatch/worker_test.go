@@ -2,8 +2,7 @@ package dispatch
 
 import "testing"
 
-// A worker is a replica that connects to one edge (proxy process). Its calls go through that edge until the
-// edge is at capacity.
+// A worker's calls go through its edge until the edge is at capacity.
 func TestWorkerCallsPreferEdgeWithWorkerConnection(t *testing.T) {
 	fx := newFixture(t)
 	// The edges can make 10 and 3 attempts at a time.

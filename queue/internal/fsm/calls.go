@@ -62,7 +62,6 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	if bodyUpload != nil {
 		newCall.extras.uploadedBody = a.claimUpload(bodyUpload, cmd.Body.Checksum)
 	}
-	// Usage is the storage accounting that quotas are checked against.
 	a.Machine.addRequestUsage(newCall)
 	if cmd.NotBeforeUnixMs > a.nowMs {
 		newCall.nextAttemptAtMs = cmd.NotBeforeUnixMs
@@ -87,9 +86,8 @@ func (a *applier) addCall(id raftcmd.ID, function string) *call {
 	return c
 }
 
-// grantAttempt starts an attempt to deliver a call, and assigns it to the session of an edge (a proxy
-// process), which sends the request. The entry's log index becomes the attempt's fence, the fencing token
-// that the Finish command must present.
+// grantAttempt starts an attempt to deliver a call, and assigns it to the session of an edge, which sends the request.
+// The entry's log index becomes the attempt's fence, the fencing token that the Finish command must present.
 func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	target, ok := a.loadForUpdate(cmd.ID)
 	if !ok {

@@ -57,8 +57,7 @@ func newCallState() callState {
 	}
 }
 
-// function holds the per-function state: its interned name, counters, usage and dead letters (calls that have
-// failed permanently).
+// function holds the per-function state: its interned name, counters, usage and dead letters.
 type function struct {
 	name          string
 	number        uint32 // index into functionsByNumber; may differ between nodes
@@ -100,9 +99,9 @@ type call struct {
 	isExternal      bool // sent by an external caller without an API key
 }
 
-// attempt is the additional state of a Running or AwaitingCallback call. An edge (a proxy node) makes the
-// attempt by sending the call to a replica. If the edge gives the call back unsent (raftcmd.OutcomeReleased),
-// the previous state and start time are restored.
+// attempt is the additional state of a Running or AwaitingCallback call. An edge makes the attempt by sending the call
+// to a replica. If the edge gives the call back unsent (raftcmd.OutcomeReleased), the previous state and start time are
+// restored.
 type attempt struct {
 	sessionID           uint64 // the delivering edge's session; 0 while AwaitingCallback
 	fence               uint64 // fencing token: the log index of the entry that started the attempt

@@ -2,9 +2,9 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// ClockRewinder is implemented by the state of a kind (a pluggable state machine) that stores the time at
-// which something last happened, such as when a schedule last fired. If a leader's clock was ahead, such
-// times lie in the future, and would block the kind until real time caught up with them.
+// ClockRewinder is implemented by the state of a kind that stores the time at which something last happened, such as
+// when a schedule last fired. If a leader's clock was ahead, such times lie in the future, and would block the kind
+// until real time caught up with them.
 type ClockRewinder interface {
 	// RewindClock is called after the machine's clock was set back from fromUnixMs to e.NowUnixMs(). It must not
 	// move a deadline or shorten a retention, because the new time may be the wrong one.

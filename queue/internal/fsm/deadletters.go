@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// redriveDeadLetters requeues dead letters, the calls that failed permanently. Each call keeps its sequence
-// number, and therefore its queue position and its payload.
+// redriveDeadLetters requeues dead letters. Each call keeps its sequence number, and therefore its queue position and
+// its payload.
 func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
 	return a.forEachDeadLetter(cmd.DeadLetterSelector, func(c *call) {
 		c.function.deadLetters.remove(c)
@@ -15,7 +15,6 @@ func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
 		c.startedAtMs = 0
 		c.finishedAtMs = 0
 		c.finishOrder = 0
-		// extras holds the fields that most calls do not need.
 		if c.extras != nil {
 			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}

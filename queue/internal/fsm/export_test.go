@@ -71,8 +71,7 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	return nil
 }
 
-// DeadLetters yields all dead letters (calls that have failed permanently), sorted by function name and then
-// in the order in which they finished.
+// DeadLetters yields all dead letters, sorted by function name and then in the order in which they finished.
 func (m *Machine) DeadLetters() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for _, name := range sortedKeys(m.functions) {

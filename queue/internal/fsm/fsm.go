@@ -137,7 +137,7 @@ const (
 	// TopicInstallation reports that the installation ID, which identifies this cluster, has been set.
 	TopicInstallation
 	TopicUpload
-	// TopicKind is a change inside a pluggable state machine (a Kind).
+	// TopicKind is a change inside a Kind.
 	TopicKind
 	// TopicRetry reports that an operator has made a Delayed call due. Its state stays the same.
 	TopicRetry
@@ -160,9 +160,8 @@ type Change struct {
 	KindChange *KindChange // TopicKind
 }
 
-// Session represents a running edge (a proxy that delivers calls) or scaler (a process that sets replica
-// counts). It is live until it is closed or expires. A closed session is dropped immediately, whereas an
-// expired one is kept for a while with Expired set.
+// Session represents a running edge or scaler. It is live until it is closed or expires. A closed session is dropped
+// immediately, whereas an expired one is kept for a while with Expired set.
 type Session struct {
 	// ID is the index of the log entry that opened the session. Because one entry may open several sessions,
 	// it is raised if necessary to one more than the last issued ID.

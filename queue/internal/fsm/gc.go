@@ -6,10 +6,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// collectGarbage deletes expired responses, finished (succeeded or cancelled) calls, dead letters (calls that
-// have failed permanently), idempotency keys, sessions and overrides (replica counts set by operators).
-// cmd.Limit bounds the work, in approximate store operations, and 0 means no limit. The result has HasMore
-// set if the limit left work undone.
+// collectGarbage deletes expired responses, finished (succeeded or cancelled) calls, dead letters, idempotency keys,
+// sessions and overrides (replica counts set by operators). cmd.Limit bounds the work, in approximate store operations,
+// and 0 means no limit. The result has HasMore set if the limit left work undone.
 func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 	remainingWork := int64(cmd.Limit)
 	if cmd.Limit == 0 {
@@ -61,8 +60,8 @@ func (m *Machine) hasFinishedCallToDrop(cmd raftcmd.CollectGarbage) bool {
 // requires to be dropped, or nil if there is none.
 func (m *Machine) functionWithDeadLetterToDrop(cmd raftcmd.CollectGarbage) *function {
 	var oldestOwner *function
-	// Only leaders of older releases set MaxDeadLetters, a limit that drops the oldest dead letters
-	// regardless of their function.
+	// Only log entries of older releases set MaxDeadLetters, a limit that drops the oldest dead letters regardless of
+	// their function.
 	exceedsTotalLimit := cmd.MaxDeadLetters > 0 && uint64(m.deadLetterCount) > cmd.MaxDeadLetters
 	// finishOrder numbers the calls in the order in which they finished. It is unique, so the map's iteration
 	// order does not affect the result.

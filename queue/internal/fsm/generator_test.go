@@ -116,7 +116,7 @@ func (g *generator) randomCommand(nowMs int64) raftcmd.Command {
 			Status:            uint32(g.IntN(600)),
 			NextAttemptUnixMs: nowMs + int64(g.IntN(5000)),
 		}
-		// Fence is the attempt's fencing token, the log index of its Grant. It is usually the right one.
+		// The fence is usually the right one.
 		if c, ok := g.machine.Call(f.ID); ok && g.IntN(4) > 0 {
 			f.Fence = c.Fence
 		} else {

@@ -13,10 +13,9 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// recordHashMap holds the current hash of each record by recordHashKey, so that it can be subtracted later.
-// It omits the records whose hash is available otherwise: calls carry theirs in storedHash, those of
-// idempotency keys are recomputed, and a Kind (pluggable state machine) that sets SuppliesRemovedValues
-// passes in the old value when it deletes a record.
+// recordHashMap holds the current hash of each record by recordHashKey, so that it can be subtracted later. It omits
+// the records whose hash is available otherwise: calls carry theirs in storedHash, those of idempotency keys are
+// recomputed, and a Kind that sets SuppliesRemovedValues passes in the old value when it deletes a record.
 type recordHashMap map[string]uint64
 
 func recordHashKey(bucket Bucket, key []byte) string {

@@ -7,11 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Machine is the replicated state: async calls (without their payloads), the sessions of edges (proxy
-// processes) and scalers, locks, overrides (replica counts set by an operator) and the state of the
-// registered kinds (pluggable state machines, see Kind). The store holds this state on disk as key-value
-// pairs, called records. Two machines that have applied the same entries are equal and have produced the same
-// operations on the store.
+// Machine is the replicated state: async calls (without their payloads), the sessions of edges and scalers, locks,
+// overrides (replica counts set by an operator) and the state of the registered kinds. The store holds this state on
+// disk as key-value pairs, called records. Two machines that have applied the same entries are equal and have produced
+// the same operations on the store.
 //
 // A Machine is not safe for concurrent use.
 type Machine struct {

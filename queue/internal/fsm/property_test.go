@@ -18,8 +18,8 @@ import (
 
 // TestRandomCommandsPreserveInvariants applies Raft log entries made of random commands. After each entry,
 // the following must hold:
-//   - the counters are balanced (every accepted or requeued call is counted in exactly one state), also after
-//     dead letters (calls that failed permanently) are requeued, purged or expired;
+//   - the counters are balanced (every accepted or requeued call is counted in exactly one state), also after dead
+//     letters are requeued, purged or expired;
 //   - the store (the persisted form of the Machine) holds the machine's records, the payloads of unfinished
 //     calls and dead letters, the parts of large bodies, the retained responses, and nothing else;
 //   - no upload (a large body that arrives in parts before its call is accepted) outlives the session of the

@@ -162,8 +162,7 @@ func (m *Machine) HasGarbage(cmd raftcmd.CollectGarbage) bool {
 	return false
 }
 
-// Sessions returns the live and expired sessions, sorted by ID. A session is the registration of an edge (a
-// proxy process) or a scaler with the queue, and expires without heartbeats.
+// Sessions returns the live and expired sessions, sorted by ID.
 func (m *Machine) Sessions() []Session {
 	all := make([]Session, 0, len(m.sessions))
 	for _, id := range sortedKeys(m.sessions) {

@@ -215,7 +215,7 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		}
 	case "drop":
 		return raftcmd.DropUpload{ID: scriptID(operand), LastPartIndex: uint64(f.getInt("index"))}
-	// A grant starts an attempt, and assigns it to the session of an edge (a proxy node).
+	// A grant starts an attempt, and assigns it to the session of an edge.
 	case "grant":
 		return raftcmd.Grant{
 			ID:          scriptID(operand),
@@ -238,7 +238,7 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 			NextAttemptUnixMs: f.getInt("next"),
 			Response:          []byte(f["answer"]),
 		}
-	case "bury": // turn a call into a dead letter (a permanently failed call)
+	case "bury": // turn a call into a dead letter
 		return raftcmd.Expire{ID: scriptID(operand), Error: f["error"]}
 	// These requeue or delete dead letters.
 	case "redrive", "purge":

@@ -2,8 +2,7 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// sessionState holds the sessions and their locks. A session is the registration of a running edge (a proxy)
-// or scaler with the queue. It is live until it is closed or expires.
+// sessionState holds the sessions and their locks. A session is live until it is closed or expires.
 type sessionState struct {
 	sessions       map[uint64]*Session // live and expired sessions by ID
 	sessionsByName map[string]uint64   // session IDs; a name has at most one session
@@ -64,9 +63,8 @@ func (a *applier) dropExpiredSessions(cmd raftcmd.CollectGarbage) {
 	}
 }
 
-// openSession opens a session, replacing any other of the same name, and returns its ID in IssuedID. If that
-// name already has a live session of the same incarnation (run of the process), it returns that session's ID
-// instead.
+// openSession opens a session, replacing any other of the same name, and returns its ID in IssuedID. If that name
+// already has a live session of the same incarnation, it returns that session's ID instead.
 func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	if cmd.Name == "" {
 		return Result{Code: Invalid, Detail: "session name is empty"}

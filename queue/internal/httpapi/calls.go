@@ -42,9 +42,9 @@ type Page struct {
 // CallStore lists and changes the stored async calls. The route handlers in this file are methods of the
 // request type, which embeds a CallStore as part of the larger Queue interface.
 //
-// CancelWaiting cancels calls that have no attempt in progress, whether queued or delayed. Dead letters are
-// calls that failed permanently. RedriveDead puts them back into the queue, and PurgeDead deletes them; for
-// both, a zero id selects all dead letters of the function. token is that of a Count, or empty.
+// CancelWaiting cancels calls that have no attempt in progress, whether queued or delayed. RedriveDead puts dead
+// letters back into the queue, and PurgeDead deletes them; for both, a zero id selects all dead letters of the
+// function. token is that of a Count, or empty.
 type CallStore interface {
 	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	ListFinished(ctx context.Context, function string, page Page) ([]*wire.Call, error)

@@ -24,9 +24,9 @@ func (emptyQueue) ReadState(_ context.Context, read func(*fsm.Machine)) error {
 }
 
 func TestServeStatusAndBody(t *testing.T) {
-	// serveRequest serves "METHOD route?query" as an AskRequest, the form in which an edge (the reverse
-	// proxy) forwards an HTTP request to the queue. "{}" in a route stands for a function name, here one that
-	// does not exist. operator is whether the edge has identified the caller as an operator.
+	// serveRequest serves "METHOD route?query" as an AskRequest, the form in which an edge forwards an HTTP request to
+	// the queue. "{}" in a route stands for a function name, here one that does not exist. operator is whether the edge
+	// has identified the caller as an operator.
 	serveRequest := func(request string, operator bool) (*wire.AskResponse, error) {
 		method, target, _ := strings.Cut(request, " ")
 		route, query, _ := strings.Cut(target, "?")
@@ -94,9 +94,7 @@ func TestSavingsAddUp(t *testing.T) {
 			ResourceUsage:     usage,
 		}
 	}
-	// Requested means that the values are Kubernetes resource requests, not measurements.
 	usage := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
-	// KeepsMemory means that a sleeping replica is paused instead of stopped, so it frees no memory.
 	pausedUsage := &wire.StatsUse{Bytes: usage.GetBytes(), KeepsMemory: true}
 	query := statsQuery{timeRange: statsfsm.Week, nowUnixMs: 2 * weekMs}
 	// The last two arguments are the usage of SlimFaas itself, and whether to list the savings by function
@@ -116,7 +114,6 @@ func TestSavingsAddUp(t *testing.T) {
 	if savings.Namespaces[0].Memory != 1.8e9 || savings.Namespaces[1].Memory != 1e9 {
 		t.Errorf("Namespaces = %+v, want memory savings of 1.8e9 and 1e9", savings.Namespaces)
 	}
-	// Basis is the text that explains how the figures were computed.
 	for _, want := range []string{"requests for others", "1 of 4 functions", "Paused", "itself requests 1 GB"} {
 		if !strings.Contains(savings.Basis, want) {
 			t.Errorf("Basis = %q, want it to contain %q", savings.Basis, want)

@@ -52,7 +52,6 @@ func computeSavings(
 	namespaces := map[string][]statsfsm.SleepSummary{}
 	for i, f := range summaries {
 		saving := averageSaving(summaries[i:i+1], observedMs)
-		// ReplicaState is the function's last reported state, which includes its namespace.
 		saving.Name, saving.Namespace = f.Name, f.ReplicaState.GetNamespace()
 		s.Functions, namespaces[saving.Namespace] = append(s.Functions, saving), append(namespaces[saving.Namespace], f)
 	}
@@ -107,7 +106,6 @@ func averageSaving(summaries []statsfsm.SleepSummary, periodMs int64) (s stats.S
 		}
 	}
 	_, observedMs := observedSpan(summaries)
-	// Seconds is how long at least one of the functions existed.
 	s.Seconds = float64(observedMs) / 1000
 	s.Asleep = roundedMean(asleepMs, existedMs) // a fraction of the time, from 0 to 1
 	// Replicas is the mean number that actually ran, whereas Memory and Cores are the mean amounts saved.
@@ -190,7 +188,6 @@ func methodologyText(s stats.Savings, summaries []statsfsm.SleepSummary) string 
 	if pausedCount > 0 {
 		sentences = append(sentences, "Paused containers keep their memory, so they save only CPU.")
 	}
-	// s.Own is the resource usage of SlimFaas itself.
 	if systemUsageText := formatResources(s.Own.Memory, s.Own.Cores); systemUsageText != "" {
 		verb := map[string]string{stats.SourceMeasured: "uses", stats.SourceRequests: "requests"}[s.Own.Source]
 		sentences = append(sentences, "SlimFaas itself "+verb+" "+systemUsageText+".")

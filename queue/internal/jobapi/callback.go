@@ -20,14 +20,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// buildJobCallback returns the async call that reports the end of a run (one execution of a job) to the job's
-// callback function, or nil if there is none to make. finalState describes how the run ended; fields that it
-// lacks are taken from the stored run.
+// buildJobCallback returns the async call that reports the end of a run to the job's callback function, or nil if there
+// is none to make. finalState describes how the run ended; fields that it lacks are taken from the stored run.
 //
-// A node that has just started may not know all runs and functions yet. buildJobCallback waits until it does,
-// because the end of a run is written only once and a callback missed then is lost. An error means that this
-// node is not the leader, or did not receive the function table (Config.Table, its copy of the list of
-// functions) in time.
+// A node that has just started may not know all runs and functions yet. buildJobCallback waits until it does, because
+// the end of a run is written only once and a callback missed then is lost. An error means that this node is not the
+// leader, or did not receive the function table (Config.Table) in time.
 func (s *Service) buildJobCallback(ctx context.Context, finalState *wire.JobRun) (*wire.JobCallback, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

@@ -28,9 +28,8 @@ func (n *freshlyElectedNode) ReadBarrier(context.Context) error {
 	return nil
 }
 
-// A job's callback is an async call that tells a function that a run (one execution of the job) has ended. A
-// newly elected leader may know neither the run nor the function table (the list of all functions) yet. If it
-// did not wait for both, the callback would be lost.
+// A job's callback is an async call that tells a function that a run has ended. A newly elected leader may know neither
+// the run nor the function table yet. If it did not wait for both, the callback would be lost.
 func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		committed := fsm.New(jobfsm.Kind)

@@ -12,9 +12,9 @@ func newJobDesc(name, help string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, []string{"job"}, nil)
 }
 
-// A run is one execution of a job. For each job, the exported series satisfy accepted + fired = succeeded +
-// failed + cancelled + queued + running, where accepted runs were requested by callers and fired runs were
-// started by schedules. A "place" in the help texts is one of the job's concurrency slots.
+// For each job, the exported series satisfy accepted + fired = succeeded + failed + cancelled + queued + running, where
+// accepted runs were requested by callers and fired runs were started by schedules. A "place" in the help texts is one
+// of the job's concurrency slots.
 var (
 	runsAccepted          = newJobDesc("slimfaas_job_accepted_total", "Job runs created by API requests.")
 	runsStartedBySchedule = newJobDesc("slimfaas_job_fired_total", "Job runs created by schedules.")
@@ -96,8 +96,6 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric) {
 		}
 		out <- prometheus.MustNewConstMetric(runsQueued, prometheus.GaugeValue, float64(c.queued), name)
 		out <- prometheus.MustNewConstMetric(runsRunning, prometheus.GaugeValue, float64(c.running), name)
-		// Started counts the runs whose first attempt has begun, and TotalWaitMs sums how long they waited
-		// for it.
 		out <- prometheus.MustNewConstSummary(runWaitSeconds, c.Started, float64(c.TotalWaitMs)/1000, nil, name)
 	}
 }

@@ -64,7 +64,7 @@ type Sources struct {
 		LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration
 	}
 	RaftLog interface{ LogStats() logstore.LogStats }
-	// BusServer is this node's embedded server for the message bus (NATS).
+	// BusServer is this node's embedded server for the message bus.
 	BusServer interface {
 		// ConnectedPeerNames returns the names of the other nodes to which this node's bus server is connected.
 		ConnectedPeerNames() []string
@@ -80,7 +80,7 @@ type Sources struct {
 	ScheduleStatuses func(now time.Time) (ofJobs, ofFunctions []overdue.Status)
 }
 
-// Table is the function table, the list of all functions and their replicas.
+// Table is the function table.
 type Table interface {
 	// Synced reports whether this node has received the complete table.
 	Synced() bool
@@ -167,8 +167,7 @@ var (
 	commitIndex = newDesc("slimfaas_queue_commit_index",
 		"Highest Raft log index that this node knows to be committed.")
 	concurrencySlotsInUse = newDesc("slimfaas_queue_run_slots", "Concurrency slots in use. Always 0 on a follower.")
-	// A grant is the Raft command that starts an attempt of a call, and an edge is the proxy that makes the
-	// attempt. A first attempt may be granted in the same log entry that accepts the call.
+	// A first attempt may be granted in the same log entry that accepts the call.
 	pendingGrants = newDesc("slimfaas_queue_grants_proposed",
 		"Attempt grants proposed to the Raft log and not yet committed.")
 	attemptsGrantedOnAccept = newDesc("slimfaas_queue_direct_tries_total",
@@ -296,8 +295,6 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		if f.Counters == (fsm.Counters{}) {
 			continue
 		}
-		// Awaiting counts the calls to which the function responded with 202, and whose result it has yet to
-		// report in a callback.
 		gauge(callsQueued, float64(f.Queued), f.Function)
 		gauge(callsRunning, float64(f.Running+f.Awaiting), f.Function)
 		gauge(callsWaitingForRetry, float64(f.Waiting), f.Function)

@@ -36,10 +36,10 @@ type Resolver struct {
 	workloadsByTableName map[string]string
 }
 
-// NewResolver returns a Resolver for a function table, the list of deployed functions. The table is published
-// by the leading scaler: the one elected among the processes that watch and scale workloads. digest returns
-// the summary that this scaler recently published along with the table, or nil. The Resolver uses only its
-// list of the Kubernetes namespaces that are watched for functions.
+// NewResolver returns a Resolver for a function table. The table is published by the leading scaler: the one elected
+// among the processes that watch and scale workloads. digest returns the summary that this scaler recently published
+// along with the table, or nil. The Resolver uses only its list of the Kubernetes namespaces that are watched for
+// functions.
 func NewResolver(t *functiontable.Table, digest func() *wire.TableDigest) *Resolver {
 	return &Resolver{table: t, latestTableDigest: digest, workloadsByTableName: map[string]string{}}
 }
@@ -116,7 +116,6 @@ func (r *Resolver) ApplyTableChange(record *wire.FunctionRecord) []string {
 	if currentWorkload == "" {
 		delete(r.workloadsByTableName, name)
 	} else {
-		// OwnNamespace is the namespace of SlimFaas itself, not that of the workload.
 		ownNamespace := record.GetOwnNamespace()
 		r.installNamespace.Store(&ownNamespace)
 		r.workloadsByTableName[name] = currentWorkload

@@ -20,7 +20,6 @@ func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
 	const connections = 100
-	// keys holds a NATS key pair for each type of client, such as "edge" (the proxy).
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	var log logBuffer
 	s, err := Start(t.Context(), Config{

@@ -15,10 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// An edge (a reverse proxy process) that must deliver an event to many replicas asks other edges to share the
-// work (wire.SubjectEventShare). It then has an open request to each of them, for every event in progress.
-// The NATS server silently rejects a client's subscriptions beyond maxSubscriptions, so the requests must not
-// need a subscription each.
+// An edge that must deliver an event to many replicas asks other edges to share the work (wire.SubjectEventShare). It
+// then has an open request to each of them, for every event in progress. The NATS server silently rejects a client's
+// subscriptions beyond maxSubscriptions, so the requests must not need a subscription each.
 func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	t.Parallel()
 	const requestCount = 100

@@ -74,7 +74,6 @@ func startServer(t *testing.T, c Config) *Server {
 // startCluster starts three servers and waits until each is connected to the other two.
 func startCluster(t *testing.T, keys keyring) []*Server {
 	t.Helper()
-	// Routes are NATS's connections between servers.
 	routesAddresses := testkit.FreeAddresses(t, 3)
 	var servers []*Server
 	for i := range 3 {

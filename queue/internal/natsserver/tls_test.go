@@ -53,13 +53,11 @@ func (l *logBuffer) String() string {
 func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Parallel()
-	// keys holds a NATS key pair for each client role.
 	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	// These are the names that a peer's certificate may have. The Server, Client and Mesh methods of
 	// tlsconf.Files each take such a list; Mesh returns a configuration for both dialing and listening.
 	memberNames := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
 	clientNames := tlsconf.Names("edge", "scaler")
-	// Routes are the connections between NATS servers.
 	routesAddresses := testkit.FreeAddresses(t, 5)
 	var log logBuffer
 	startNode := func(i int, name string, files *tlsconf.Files) *Server {

@@ -106,8 +106,6 @@ func (inv *invocation) addMembers(
 				}
 				voterCountChecked = true
 			}
-			// ConfigurationPending means that the latest membership change is not committed yet.
-			// ConfigurationVersion identifies the membership on which a request is based.
 			if existing := findMember(leaderInfo, m.GetName()); existing != nil &&
 				existing.GetRaftAddress() == m.GetRaftAddress() &&
 				!leaderInfo.GetConfigurationPending() {

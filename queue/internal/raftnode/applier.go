@@ -73,7 +73,6 @@ func newApplier(s *statestore.Store, log *slog.Logger, fail func(error)) (*appli
 
 // loadMachine builds a state machine from the store's file.
 func loadMachine(s *statestore.Store) (*fsm.Machine, error) {
-	// kinds lists the pluggable state machines, such as jobs and key-value data.
 	machine, err := fsm.Load(s.DurableIndex(), s.ForEachRecord, kinds...)
 	if err != nil {
 		return nil, err
@@ -141,8 +140,8 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 	return nil
 }
 
-// decodeEntry decodes an entry. It fails if this release does not know all of the entry's commands, including
-// those of kinds (pluggable state machines).
+// decodeEntry decodes an entry. It fails if this release does not know all of the entry's commands, including those of
+// kinds.
 func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
 	// The first byte of an entry is its encoding version.

@@ -143,7 +143,7 @@ func (n *Node) considerSnapshot(size int64) {
 	}
 }
 
-// OfferSnapshot implements transport.Gate. A node of an older release accepts every offer.
+// OfferSnapshot implements transport.Gate.
 func (g *admissionGate) OfferSnapshot(to raft.ServerID, address raft.ServerAddress, size int64) error {
 	p := g.node.peerCoordinator
 	offer := p.ownStatus()

@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// noteKind is an example of a kind (a pluggable state machine), defined entirely in this file. A note has a
-// name, a text, and a payload with the same text. Writing the note named "notify" also queues a call.
+// noteKind is an example of a kind, defined entirely in this file. A note has a name, a text, and a payload with the
+// same text. Writing the note named "notify" also queues a call.
 var noteKind = fsm.Kind{
 	Number:  fsm.MaxKind,
 	Name:    "note",

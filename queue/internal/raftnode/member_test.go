@@ -34,8 +34,6 @@ func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 		leader := c.nodes[c.waitForLeader()]
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		// Version is a hash of the membership, and a change must name the version that it is based on. Pending
-		// means that the membership may not be committed yet.
 		initial := leader.Membership()
 		if len(initial.Members) != 3 {
 			t.Fatalf("initial members = %+v, want 3", initial.Members)

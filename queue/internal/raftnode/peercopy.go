@@ -17,7 +17,6 @@ import (
 const (
 	// copyRequestPrefix precedes the JSON of a copyRequest, which travels like a status request. The response has
 	// Granted set if it is conclusive, and then carries the copy in Addr, or nothing if the member has no intact one.
-	// An older release never sets Granted.
 	copyRequestPrefix = "payload:"
 	// copyTimeout is how long the members have to respond. An edge's deliveries may be waiting meanwhile.
 	copyTimeout = 2 * time.Second

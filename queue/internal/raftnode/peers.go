@@ -56,8 +56,8 @@ type peerCoordinator struct {
 	admission   admission.Node
 	lastServers []admission.Server // as of the last setMembers
 
-	// commonKindVersions holds the kinds (pluggable state machines) that all members know, each with the
-	// newest command version that all can read; nil until it is first computed.
+	// commonKindVersions holds the kinds that all members know, each with the newest command version that all can read;
+	// nil until it is first computed.
 	commonKindVersions atomic.Pointer[map[string]uint8]
 }
 
@@ -147,7 +147,6 @@ func (p *peerCoordinator) filePath() string { return filepath.Join(p.node.config
 func (p *peerCoordinator) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
-	// Incarnation is a random ID that changes with each start of the process.
 	s := admission.Status{
 		ClusterID:       n.clusterID(),
 		State:           p.admissionState().String(),
@@ -305,8 +304,6 @@ func (p *peerCoordinator) queryRejectedLeader() (retry bool) {
 			nextState = 0
 		}
 	})
-	// NewlyAdded means that this node is a new member of the leader's cluster, with no earlier votes to
-	// contradict.
 	if err == nil && nextState == admission.NewlyAdded {
 		p.node.log.Info("added to a cluster; data will be copied from the leader",
 			"leader", leader.Name, "cluster", peerStatus.ClusterID)

@@ -70,7 +70,6 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 				return hasNewestVersion(n) && n.TimeSinceContact(unreachable.Name) == 0
 			})
 		}
-		// Admitted means that the node's data directory is verified and that it may vote.
 		waitForAllNodes("member", func(n *Node) bool { return n.peerCoordinator.admissionState() == admission.Admitted })
 		addAndRemoveMember() // a single-node leader receives no messages that could wake it
 		c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))

@@ -7,10 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftnode/admission"
 )
 
-// Nodes poll each other's status, normally every statusInterval. While neither node's status changes, the
-// node whose name sorts first polls the other every idlePollInterval, and is polled back every
-// idleReversePollInterval. Each poll counts as contact for both nodes. idlePollInterval must stay below 3 s,
-// because edges (the proxy processes) report a node as down after that long without contact.
+// Nodes poll each other's status, normally every statusInterval. While neither node's status changes, the node whose
+// name sorts first polls the other every idlePollInterval, and is polled back every idleReversePollInterval. Each poll
+// counts as contact for both nodes. idlePollInterval must stay below 3 s, because edges report a node as down after
+// that long without contact.
 const idlePollInterval, idleReversePollInterval = 2 * statusInterval, 10 * statusInterval
 
 // statusSummary is the part of a status that other nodes act on.

@@ -54,7 +54,6 @@ func TestOnlyMembersMayConnect(t *testing.T) {
 		address := c.configs[0].Members[0].RaftAddress
 		member, _ := issueCert(t, ca, "queue", "queue-1")
 		nonMember, _ := issueCert(t, ca, "queue", "queue-9")
-		// An edge is the proxy: a client of the queue, but not a member of its cluster.
 		edge, _ := issueCert(t, ca, "edge")
 		otherCA, _ := issueCert(t, tlstest.NewAuthority(t), "queue-1")
 		// The argument of Client holds the names to accept in the server's certificate.

@@ -153,7 +153,6 @@ func (a *Admin) Node(
 	a.config.Node.View(func(m *fsm.Machine) {
 		// The installation ID identifies the cluster.
 		resp.Cluster.Installation = m.InstallationID()
-		// dead counts the dead letters, the calls that failed permanently.
 		unfinished, _, dead := m.CallCounts()
 		resp.Unfinished, resp.Dead = uint64(unfinished), uint64(dead)
 	})

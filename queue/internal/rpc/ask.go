@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Ask is the RPC that serves an operator's HTTP request, which an edge (a proxy process) has forwarded to the
-// queue's leader. Package httpapi has the routes.
+// Ask is the RPC that serves an operator's HTTP request, which an edge has forwarded to the queue's leader. Package
+// httpapi has the routes.
 func (s *Server) Ask(
 	ctx context.Context, r *connect.Request[wire.AskRequest],
 ) (*connect.Response[wire.AskResponse], error) {

@@ -78,9 +78,9 @@ var errAttemptNotRunning = connect.NewError(connect.CodeNotFound,
 // one, so only one part is in memory however slowly the function receives it. If the attempt ends and the
 // body is deleted meanwhile, the stream fails.
 //
-// Stale state cannot produce a wrong body, so the node does not ask the others to confirm that it still
-// leads. The request names the attempt by its fence (a fencing token). If the fence matches, this node has
-// applied the start of the attempt, and a body never changes.
+// Stale state cannot produce a wrong body, so the node does not ask the others to confirm that it still leads. The
+// request names the attempt by its fence. If the fence matches, this node has applied the start of the attempt, and a
+// body never changes.
 func (s *Server) ReadPayload(
 	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest],
 	stream *connect.ServerStream[wire.ReadPayloadResponse],

@@ -23,10 +23,8 @@ const (
 	clientIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would cost CPU at both ends
 )
 
-// ClusterClient makes this node's outgoing RPCs, to the other queue nodes and to the leading scaler (the
-// elected leader of the processes that start and stop replicas). It fetches the function table, which lists
-// the deployed functions, relays the log output of replicas and job runs, and asks other nodes for the Raft
-// membership.
+// ClusterClient makes this node's outgoing RPCs, to the other queue nodes and to the leading scaler. It fetches the
+// function table, relays the log output of replicas and job runs, and asks other nodes for the Raft membership.
 type ClusterClient struct {
 	client *http.Client
 	token  string

@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ReadData serves a read-only request of the /data API, the HTTP API for stored values and files. An edge
-// (proxy process) forwards the request, and relays the HTTP response in DataResponse.Answer to its client.
+// ReadData serves a read-only request of the /data API, the HTTP API for stored values and files. An edge forwards the
+// request, and relays the HTTP response in DataResponse.Answer to its client.
 func (s *Server) ReadData(
 	ctx context.Context, r *connect.Request[wire.DataRequest],
 ) (*connect.Response[wire.DataResponse], error) {

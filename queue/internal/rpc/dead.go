@@ -30,8 +30,8 @@ func pageSize(limit uint32) int {
 	return int(min(limit, httpapi.MaxPageSize))
 }
 
-// ListDeadLetters lists a function's dead letters (calls that failed permanently), newest first. Like the
-// other methods of leaderAPI, it serves the queue's HTTP API and works only on the leader.
+// ListDeadLetters lists a function's dead letters, newest first. Like the other methods of leaderAPI, it serves the
+// queue's HTTP API and works only on the leader.
 func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) (selected []fsm.Call, found bool) {
 		// A function's calls may be stored under a name other than the public one that operators use. found

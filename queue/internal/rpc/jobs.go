@@ -18,10 +18,9 @@ import (
 
 var _ wireconnect.JobServiceHandler = (*Server)(nil)
 
-// Change is the RPC that applies a batch of changes to jobs. Edges (the proxies) submit and cancel runs, and
-// create (Put) and delete (Drop) schedules. Scalers (the processes that execute runs) publish the job
-// configurations (Configure), start the run of a due schedule (Fire), and report the progress of runs (Begin,
-// Report).
+// Change is the RPC that applies a batch of changes to jobs. Edges submit and cancel runs, and create (Put) and delete
+// (Drop) schedules. Scalers publish the job configurations (Configure), start the run of a due schedule (Fire), and
+// report the progress of runs (Begin, Report).
 func (s *Server) Change(
 	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
 ) (*connect.Response[wire.JobChangeResponse], error) {

@@ -12,9 +12,8 @@ import (
 
 var _ wireconnect.LogServiceHandler = (*Server)(nil)
 
-// Read is the RPC that streams the log output of a replica or a job run. This node fetches it from the
-// leading scaler, the process that starts and stops replicas. Any queue node can serve it, because nothing is
-// stored.
+// Read is the RPC that streams the log output of a replica or a job run. This node fetches it from the leading scaler.
+// Any queue node can serve it, because nothing is stored.
 func (s *Server) Read(
 	ctx context.Context, r *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
 ) error {

@@ -10,10 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// storedNameForNewCall returns the name under which a new call of a function is stored. That name can include
-// the namespace, so that stored calls stay with their workload (such as a Kubernetes Deployment) when the
-// function's public name, the one in URLs, changes. workload is "name.namespace" according to the sender; if
-// it is empty, this node's function table is used.
+// storedNameForNewCall returns the name under which a new call of a function is stored. That name can include the
+// namespace, so that stored calls stay with their workload when the function's public name, the one in URLs, changes.
+// workload is "name.namespace" according to the sender; if it is empty, this node's function table is used.
 func (s *Server) storedNameForNewCall(ctx context.Context, function, workload string) (string, error) {
 	if workload == "" {
 		e, ok := s.config.Table.Get(function)

@@ -65,10 +65,9 @@ func authorizeOps(role string, ops []*wire.Op) error {
 	return nil
 }
 
-// ownsSession reports whether the client that sent this Submit request opened the session that c would close.
-// A session is a process's registration with the queue. Its owner has the role for the session's kind, and
-// knows its incarnation, the secret ID of that process. For an unknown session it returns true, and leaves it
-// to the state machine to report the error.
+// ownsSession reports whether the client that sent this Submit request opened the session that c would close. A
+// session's owner has the role for the session's kind, and knows its incarnation, the secret ID of that process. For an
+// unknown session it returns true, and leaves it to the state machine to report the error.
 func (su *submission) ownsSession(c *wire.CloseSession) bool {
 	isOwner := true
 	su.server.config.Node.View(func(m *fsm.Machine) {

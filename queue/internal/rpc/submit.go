@@ -309,8 +309,8 @@ func (su *submission) addAccept(storedName string, ops []*wire.Op, opIndex int) 
 		su.useFormHash(&accept, raftcmd.Hash(a.GetFormHash()))
 	}
 	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
-	// RunSession is the session ID of the submitting edge (proxy node) if that edge offers to make the first
-	// attempt itself, and 0 otherwise.
+	// RunSession is the session ID of the submitting edge if that edge offers to make the first attempt itself, and 0
+	// otherwise.
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 &&
 		!su.isKeyHeld(storedName, orderingKey) {
 		if reservation := su.server.config.Dispatcher.TryReserveDirectGrant(id, storedName,

@@ -17,10 +17,9 @@ import (
 // a scan.
 const minNameScanInterval = time.Second
 
-// workerNameTracker is the leader's unreplicated state about the function names that workers have registered.
-// A worker is a process that connects to SlimFaas to serve a function, instead of being started by it. A name
-// is departed (or unused) when its last worker has left, and claimed when a workload, such as a Kubernetes
-// Deployment, takes it.
+// workerNameTracker is the leader's unreplicated state about the function names that workers have registered. A name is
+// departed (or unused) when its last worker has left, and claimed when a workload, such as a Kubernetes Deployment,
+// takes it.
 type workerNameTracker struct {
 	claimAdded notify.Signal // signaled when claimedNames grows
 
@@ -118,7 +117,6 @@ func (s *Server) deleteClaimedNames(ctx context.Context) {
 		} else {
 			s.config.Log.Info("worker names taken over by workloads", "names", deleteCommand.GetForget())
 		}
-		// Forget is the protocol's field for the names that the command deletes.
 		for _, name := range deleteCommand.GetForget() {
 			s.workerNames.recordClaim(name, false) // check again: a worker may have joined in between
 		}

@@ -25,9 +25,7 @@ const (
 // that clean up workers. It wakes both when it or the worker registry changes. The zero value is ready to
 // use.
 //
-// A worker is a process that connects to an edge to receive calls, instead of being started by an
-// orchestrator. A worker name is the name of a function that workers serve. It outlives its last worker until
-// it expires.
+// A worker name is the name of a function that workers serve. It outlives its last worker until it expires.
 type workerWatchState struct {
 	mu            sync.Mutex
 	activeWatches int
@@ -89,7 +87,7 @@ func (w *workerWatchState) awaitWatcher(ctx context.Context) (namespace string, 
 func (s *Server) NotifyWorkerChanges(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
-		// TopicKind marks a change in a kind, a pluggable state machine. The worker registry is one of them.
+		// TopicKind marks a change in a kind. The worker registry is one of them.
 		if c.Topic == fsm.TopicSession || (c.Topic == fsm.TopicKind && c.KindChange.Kind == workerfsm.Kind.Number) {
 			s.workerWatchState.updateAndNotify(func() {})
 			return
@@ -103,9 +101,9 @@ func (s *Server) BeginEndingWorkerWatches() {
 	s.workerWatchState.updateAndNotify(func() { s.workerWatchState.isStopping = true })
 }
 
-// ManageWorkersAsLeader unregisters orphaned workers, those whose edge's session has ended. It also deletes a
-// worker name when it expires, or when a workload (such as a Kubernetes Deployment) claims it by appearing as
-// a function of the same name. It must run while this node is the leader, and returns when ctx is canceled.
+// ManageWorkersAsLeader unregisters orphaned workers, those whose edge's session has ended. It also deletes a worker
+// name when it expires, or when a workload claims it by appearing as a function of the same name. It must run while
+// this node is the leader, and returns when ctx is canceled.
 func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
@@ -161,8 +159,6 @@ func (s *Server) WatchWorkers(
 		}
 		var list *wire.WatchWorkersResponse
 		s.config.Node.View(func(m *fsm.Machine) {
-			// Known is the revision of the worker list that the scaler already has. Incremental asks for only
-			// the changes since then.
 			state := fsm.StateOf[*workerfsm.State](m)
 			if r.Msg.GetIncremental() {
 				list = state.ChangesSince(time.Now().UnixMilli(), r.Msg.GetKnown())

@@ -12,7 +12,6 @@ func TestFeedSendsStateThenEventsUntilUnwatch(t *testing.T) {
 	t.Parallel()
 	feed := NewFeed(testkit.Log(t))
 	w := feed.Watch([]wire.LocalEvent{{Type: wire.LocalEventWorkload, Name: "shop"}}, 7)
-	// w.First holds the initial snapshot, and w.Next the later events.
 	if len(w.First) != 2 || !bytes.Contains(w.First[0], []byte(`"revision":7`)) ||
 		!bytes.Contains(w.First[1], []byte(wire.LocalEventSynced)) {
 		t.Errorf("got initial events %q, want the workload at revision 7 and then synced", w.First)

@@ -16,9 +16,9 @@ import (
 // maxJoinBytes limits a join request, which holds a manifest of up to 1 MiB and a shell's environment.
 const maxJoinBytes = 8 << 20
 
-// Joins is the backend of the join route. In a join, a client such as a second `slimfaas up` adds its apps to
-// the stack (the SlimFaas installation) that a local supervisor process is already running on this machine. A
-// wire.LocalJoin is the request, and each wire.LocalJoined is one message of the streamed response.
+// Joins is the backend of the join route. In a join, a client such as a second `slimfaas up` adds its apps to the stack
+// that a local supervisor process is already running on this machine. A wire.LocalJoin is the request, and each
+// wire.LocalJoined is one message of the streamed response.
 type Joins interface {
 	// Join runs the requested apps until ctx is done, and returns when they have been removed. send writes a
 	// message to the client and must not be called concurrently. Join returns the same errors as Backend.

@@ -10,9 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Runs is the backend of the job routes. It is implemented by an agent, the process that executes jobs on one
-// machine; a run is one execution. Its methods must be safe for concurrent use and, except for Output, return
-// immediately. They return the same errors as Backend.
+// Runs is the backend of the job routes. It is implemented by an agent. Its methods must be safe for concurrent use
+// and, except for Output, return immediately. They return the same errors as Backend.
 type Runs interface {
 	// StartRun starts a run, or returns the existing run with the same name.
 	StartRun(request wire.LocalRunStart) (wire.LocalRun, error)

@@ -2,11 +2,10 @@
 // shared/wire/local.go. Over a Unix socket, a scaler uses it to watch, scale and wake functions and to run
 // jobs. wire.LocalScaled is the response to a scale request, and also the body of every error response.
 //
-// An agent is the process that starts the replicas on one machine: the local supervisor (bin/local) for
-// processes, or `scaler docker-driver` for containers. An epoch numbers the terms of leading scalers, so that
-// an agent can reject a deposed leader. A revision numbers an agent's events; a request can name one so that
-// it applies only if nothing has changed since. A stack is the set of functions and SlimFaas components that
-// one agent runs.
+// An agent is the process that starts the replicas on one machine: the local supervisor for processes, or `scaler
+// docker-driver` for containers. An epoch numbers the terms of leading scalers, so that an agent can reject a deposed
+// leader. A revision numbers an agent's events; a request can name one so that it applies only if nothing has changed
+// since. A stack is the set of functions and SlimFaas components that one agent runs.
 package agentapi
 
 import (

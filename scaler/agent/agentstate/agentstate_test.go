@@ -18,7 +18,6 @@ var discardLog = slog.New(slog.DiscardHandler)
 // drainEvents returns the events that are buffered for w, without blocking.
 func drainEvents(t *testing.T, w *agentapi.Watcher) (events []wire.LocalEvent) {
 	t.Helper()
-	// w.First holds the initial snapshot, and w.Next the later events.
 	lines := w.First
 	for w.First = nil; len(w.Next) > 0; {
 		lines = append(lines, <-w.Next)

@@ -13,9 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// An agent, the process that executes job runs on one machine, may exit before the queue has learned a run's
-// result, and the queue would then start the run again. To prevent that, the agent stores results on disk,
-// where it finds them after a restart, in one of two forms.
+// An agent may exit before the queue has learned a run's result, and the queue would then start the run again. To
+// prevent that, the agent stores results on disk, where it finds them after a restart, in one of two forms.
 
 // ResultDir is the path of a directory with one file per finished run. It is for runs that are plain
 // processes. Nothing else records their exit status, so the agent saves each result before it reports it.

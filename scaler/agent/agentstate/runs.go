@@ -8,9 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Runs is the versioned record (the ledger) of an agent's jobs and their runs. An agent is the process that
-// executes jobs on one machine, and a run is one execution. Scalers watch the record, and ask the agent to
-// start and remove runs.
+// Runs is the versioned record (the ledger) of an agent's jobs and their runs. Scalers watch the record, and ask the
+// agent to start and remove runs.
 type Runs struct {
 	eventLog
 	jobs map[string]wire.LocalJob

@@ -59,8 +59,8 @@ type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	// ReplicasAreLocal is true if functions run as processes on this machine.
 	ReplicasAreLocal bool
-	// LocalStateDir is the state directory of bin/local, which runs functions as processes on this machine.
-	// The scaler writes the list of paused functions there. It is empty on other platforms.
+	// LocalStateDir is the state directory of the local supervisor. The scaler writes the list of paused functions
+	// there. It is empty on other platforms.
 	LocalStateDir string
 	// Namespace is the namespace that SlimFaas runs in. It is empty if the orchestrator has only one.
 	Namespace string

@@ -32,7 +32,6 @@ func (a *App) watchWorkers(ctx context.Context) error {
 		case err != nil:
 			a.Log.Debug("cannot read workers; retrying", "err", err)
 			notify.Sleep(ctx, 100*time.Millisecond)
-		// request.Known is the revision of the worker list that this scaler last applied.
 		case list.GetRevision() != request.GetKnown() || list.GetPartial() || request.GetWaitMs() == 0:
 			// a function's registration can expire without a new revision
 			request.Known = list.GetRevision()

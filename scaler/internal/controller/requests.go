@@ -123,8 +123,7 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 	t.scaleUps = t.scaleUps[:0]
 }
 
-// requestScaleDown asks the orchestrator to stop the victims (the replicas chosen to stop) that have no open
-// calls left.
+// requestScaleDown asks the orchestrator to stop the victims that have no open calls left.
 func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
 	t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 		Function:   f.Name,

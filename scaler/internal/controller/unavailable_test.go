@@ -21,7 +21,6 @@ func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 			waitForReason := func(want string) {
 				t.Helper()
 				fx.waitUntil("reason is reported: "+want, time.Second, func() bool {
-					// Obstacles is the record's list of reasons why no replica accepts calls.
 					inRecord := strings.Join(fx.lastRecord("f").GetObstacles(), "\n")
 					inExplanation := strings.Join(fx.explain("f").NotReadyReasons, "\n")
 					return want == "" && inRecord+inExplanation == "" || want != "" && strings.Contains(inRecord, want) &&

@@ -1,6 +1,6 @@
 // Package dockeragent implements the Docker agent, the server behind `scaler docker-driver`. It runs functions and jobs
 // in containers, and is the only part of SlimFaas that talks to the engine (Docker or Podman). Scalers use it through
-// the same API as the local supervisor, bin/local.
+// the same API as the local supervisor.
 //
 // A function's originals are the containers that its user created. The agent starts and stops them, but never
 // creates or removes them. The first original is the primary, whose labels configure the function. For more

@@ -59,7 +59,6 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	d.updateContainer("shop", exitedContainer("shop"), true)
 	watcher := d.Watch()
 	defer d.Unwatch(watcher)
-	// First holds the events of the initial snapshot, and the channel Next those that follow.
 	transcript := bytes.NewBuffer(bytes.Join(watcher.First, nil))
 	recordResponse := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)

@@ -38,7 +38,6 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 			return
 		}
 		d.opts.Log.Info("serving scalers", "socket", listener.Addr().String())
-		// Consumers lists the containers whose memory and CPU usage the API reports.
 		server := agentapi.New(agentapi.Options{
 			Backend:     d,
 			Runs:        d.runs,

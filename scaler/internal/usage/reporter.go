@@ -94,7 +94,6 @@ func (r *deltaReporter) reportFunction(now time.Time, name string, current *work
 	}
 	f.workload = current
 	f.changedAt = now
-	// A StatsLevel is a function's requested replica count, with the count that it has when it is awake.
 	replicas := &wire.StatsLevel{
 		Replicas:        uint32(current.DesiredReplicas),
 		Namespace:       current.Namespace,

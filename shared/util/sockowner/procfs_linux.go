@@ -33,7 +33,6 @@ func readTCPTables() (all procfs.NetTCP, err error) {
 func listListenersFromProc() (all []Socket, err error) {
 	table, err := readTCPTables()
 	for _, row := range table {
-		// St is the socket's TCP state.
 		if ip, ok := netip.AddrFromSlice(row.LocalAddr); ok && row.St == stateListen {
 			all = append(all, Socket{ID: row.Inode, IP: ip, Port: int(row.LocalPort), UID: int(row.UID)})
 		}

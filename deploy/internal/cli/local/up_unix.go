@@ -20,9 +20,8 @@ import (
 // up runs the stack (SlimFaas and everything that m declares) in the foreground. The first SIGINT, SIGTERM or
 // SIGHUP stops it gracefully, and the second immediately.
 func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
-	// SlimFaas consists of three programs: edge (the proxy), queue and scaler. With SameDirectory they are
-	// separate executables next to this one. Otherwise binDir is empty, and this executable acts as each of
-	// them.
+	// SlimFaas consists of three programs: edge, queue and scaler. With SameDirectory they are separate executables
+	// next to this one. Otherwise binDir is empty, and this executable acts as each of them.
 	binDir := ""
 	if o.programSource == SameDirectory {
 		executable, err := os.Executable()

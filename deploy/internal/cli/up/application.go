@@ -130,7 +130,6 @@ func (o *options) namesProcfile() bool {
 
 // usesManifest reports whether the application is read from a manifest, and not detected.
 func (o *options) usesManifest(dir string, args []string) bool {
-	// DefaultFile is slimfaas.local.yaml, the manifest that is read if -f names none.
 	_, err := os.Stat(filepath.Join(dir, local.DefaultFile))
 	return len(args) == 0 && !o.namesProcfile() && (len(o.manifestFiles) > 0 || !errors.Is(err, fs.ErrNotExist))
 }

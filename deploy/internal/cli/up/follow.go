@@ -21,8 +21,7 @@ import (
 // logPollInterval is the pause between checks of a log for new output, where no watcher reports it.
 const logPollInterval = 200 * time.Millisecond
 
-// lifecycleLinePattern matches the lines that the supervisor (the parent of all local processes) adds to a
-// process's log when that process starts or exits.
+// lifecycleLinePattern matches the lines that the supervisor adds to a process's log when that process starts or exits.
 var lifecycleLinePattern = lazyregexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
 
 // logSizes returns the sizes of the logs in dir, by file name. Following starts at these offsets, to skip the
@@ -98,8 +97,8 @@ func isReplaced(file *os.File, path string) bool {
 	return err == nil && !os.SameFile(old, current)
 }
 
-// logPath returns the log file of a function's replica or of a helper process. stateDir is the directory in
-// which the stack (the SlimFaas that runs on this machine) keeps its data and logs.
+// logPath returns the log file of a function's replica or of a helper process. stateDir is the directory in which the
+// stack keeps its data and logs.
 func logPath(stateDir, name string) string { return filepath.Join(stateDir, "logs", name+".log") }
 
 // logFollower follows logs of a stack from the moment it is created until it is closed.

@@ -15,8 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// stackLocation identifies the stack (one supervisor and the SlimFaas processes that it runs) that a project
-// runs in.
+// stackLocation identifies the stack that a project runs in.
 type stackLocation struct {
 	stateDir      string
 	isShared      bool               // true if other projects use the same stack
@@ -91,8 +90,7 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// countQueueNodes returns how many nodes of the queue (the replicated store of async calls) have data in a
-// state directory, or 1 if none has.
+// countQueueNodes returns how many nodes of the queue have data in a state directory, or 1 if none has.
 func countQueueNodes(stateDir string) (int, error) {
 	dataFiles, err := filepath.Glob(filepath.Join(stateDir, "queue-[0-9]*", "*"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -27,8 +27,7 @@ func (p *printer) printf(format string, values ...any) {
 	fmt.Fprintf(p.out, format+"\n", values...)
 }
 
-// printOutput prints a line of output from the named function (a service that scales to zero) or process (a
-// long-running command in the manifest).
+// printOutput prints a line of output from the named function or process (a long-running command in the manifest).
 func (p *printer) printOutput(name, line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -36,9 +36,8 @@ const (
 	processPrefix = wire.LocalHelperPrefix
 )
 
-// session is one run of `slimfaas up` for a project, the directory of an application. It joins a stack (the
-// SlimFaas processes that a background supervisor runs), which means that the stack runs the project's
-// functions, jobs and processes while the session is connected.
+// session is one run of `slimfaas up` for a project, the directory of an application. It joins a stack, which means
+// that the stack runs the project's functions, jobs and processes while the session is connected.
 type session struct {
 	app        *application
 	location   stackLocation
@@ -267,7 +266,6 @@ func (s *session) streamOutput(ctx context.Context, trackers map[string]*statusT
 					s.printer.printf("%s %s", name, message)
 				}
 			}
-			// A Workload is the state of a function.
 			if e.Workload == nil || trackers[e.Workload.Name] == nil {
 				return true
 			}

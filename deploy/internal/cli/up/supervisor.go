@@ -34,9 +34,8 @@ const (
 // SuperviseCommand is the name of the hidden command that runs a supervisor.
 const SuperviseCommand = "supervise"
 
-// connectOrStart returns a client for the supervisor of the stack at l, and starts the supervisor if
-// necessary. The supervisor is the background process that runs the stack: SlimFaas' own programs and the
-// functions. A file lock ensures that only one of several concurrent callers starts it.
+// connectOrStart returns a client for the supervisor of the stack at l, and starts the supervisor if necessary. A file
+// lock ensures that only one of several concurrent callers starts it.
 func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*agentapi.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()

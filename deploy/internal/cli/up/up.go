@@ -160,7 +160,6 @@ func (o *options) run(c *cobra.Command, args []string) error {
 }
 
 func printWarnings(c *cobra.Command, m *manifest.Manifest) {
-	// Broken lists the errors of single programs, which do not keep the others from running.
 	for _, p := range append(m.Warnings, m.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}

@@ -12,12 +12,11 @@ import (
 // the containers that were cloned as extra replicas must be removed.
 const containerDrainTimeout = 6 * time.Second
 
-// containerPorts returns the ports of the all-in-one container, which runs one edge, one queue node (which
-// stores async calls) and one scaler (which decides how many replicas run). Each program keeps the ports that
-// it has in a container of its own (docs/guides/docker.md), except that the admin ports are consecutive.
+// containerPorts returns the ports of the all-in-one container, which runs one edge, one queue node and one scaler
+// (which decides how many replicas run). Each program keeps the ports that it has in a container of its own
+// (docs/guides/docker.md), except that the admin ports are consecutive.
 //
-// The "bus" port is for clients of the message bus (NATS), and "routes" is for the bus's connections between
-// queue nodes.
+// The "bus" port is for clients of the message bus, and "routes" is for the bus's connections between queue nodes.
 func containerPorts(publicPort int) []ports.Request {
 	return []ports.Request{
 		{Process: edgeName(0), Purpose: "public", FixedPort: publicPort},

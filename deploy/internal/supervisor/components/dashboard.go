@@ -8,8 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// dashboardPortOffset is the distance of the preferred dashboard port from the public port
-// (Cluster.EntrypointPort), on which an edge (a SlimFaas proxy process) accepts calls to functions.
+// dashboardPortOffset is the distance of the preferred dashboard port from the public port (Cluster.EntrypointPort), on
+// which an edge accepts calls to functions.
 const dashboardPortOffset = 10
 
 // dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
@@ -19,7 +19,7 @@ func dashboardPortRequest(c manifest.Cluster, edgeIndex int) ports.Request {
 		Purpose:       "internal",
 		PreferredPort: c.EntrypointPort + dashboardPortOffset + edgeIndex,
 	}
-	if c.PagePort > 0 { // PagePort is the dashboard port that the manifest sets, if any
+	if c.PagePort > 0 {
 		request.FixedPort = c.PagePort + edgeIndex
 		request.PreferredPort = c.PagePort + edgeIndex
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// UnpublishTimeout is how long to wait for the edges (the proxies) to stop routing to a removed function.
+	// UnpublishTimeout is how long to wait for the edges to stop routing to a removed function.
 	UnpublishTimeout = 2 * time.Second
 	// pollInterval is the pause between checks while waiting for an edge.
 	pollInterval = 25 * time.Millisecond

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// tlsCertFileEnvVar names the environment variable with the certificate file of the edges (the reverse
-// proxies). If it is set, their public listeners accept only TLS.
+// tlsCertFileEnvVar names the environment variable with the certificate file of the edges. If it is set, their public
+// listeners accept only TLS.
 const tlsCertFileEnvVar = "EDGE_TLS_CERT_FILE"
 
 // entryURL returns the URL of a port of the first edge that serves what its public listener serves.

@@ -25,9 +25,8 @@ import (
 // inheritedEnvNames are the variables that a component inherits besides those with its own prefix, such as
 // EDGE_. The list has only what any program needs to run.
 //
-// A component is one of SlimFaas' own processes: an edge (the reverse proxy), a queue node (a member of the
-// Raft cluster that stores state) or a scaler (which decides how many replicas run). Together they form a
-// stack.
+// A component is one of SlimFaas' own processes: an edge, a queue node or a scaler (which decides how many replicas
+// run). Together they form a stack.
 var inheritedEnvNames = []string{
 	"PATH", "HOME", "TMPDIR", "TZ", "LANG",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",

@@ -91,8 +91,7 @@ func portRequests(c manifest.Cluster) []ports.Request {
 			raftPort = c.RaftPortBase + i
 		}
 		all = append(all, ports.Request{Process: queueName(i), Purpose: "raft", FixedPort: raftPort})
-		// "bus" is for clients of the message bus (NATS), and "routes" for the bus's connections between
-		// nodes.
+		// "bus" is for clients of the message bus, and "routes" for the bus's connections between nodes.
 		for _, purpose := range []string{"api", "admin", "bus", "routes"} {
 			all = append(all, ports.Request{Process: queueName(i), Purpose: purpose})
 		}

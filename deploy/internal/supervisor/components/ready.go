@@ -14,15 +14,13 @@ const (
 	readyRequestTimeout = 2 * time.Second
 	diskCheckInterval   = 500 * time.Millisecond
 	waitingLogInterval  = 10 * time.Second // between "still waiting" warnings
-	// EdgeSyncTimeout is how long to wait for a ready edge (a proxy) to learn of a function before logging a
-	// warning and continuing. The function may never appear, because the scaler may have rejected it; the
-	// scaler logs why.
+	// EdgeSyncTimeout is how long to wait for a ready edge to learn of a function before logging a warning and
+	// continuing. The function may never appear, because the scaler may have rejected it; the scaler logs why.
 	EdgeSyncTimeout = 10 * time.Second
 )
 
-// AwaitReady calls onReady once the stack can serve calls: all edges, all nodes of the queue (which
-// stores async calls) and one scaler (which starts and stops replicas) are ready, and every edge knows the
-// public functions.
+// AwaitReady calls onReady once the stack can serve calls: all edges, all nodes of the queue and one scaler are ready,
+// and every edge knows the public functions.
 func (s *Set) AwaitReady(ctx context.Context, onReady func(url string)) {
 	startedAt := time.Now()
 	loggedAt, componentsReadySince := startedAt, time.Time{}

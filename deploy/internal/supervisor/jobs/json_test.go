@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The JSON must not change: a scaler (the component that requests job runs) of another SlimFaas release may
-// read these events, and other releases read and write the result files.
+// The JSON must not change: a scaler of another SlimFaas release may read these events, and other releases read and
+// write the result files.
 func TestEventAndResultJSONIsStable(t *testing.T) {
 	t.Parallel()
 	resultsDir := t.TempDir()
@@ -35,7 +35,6 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()
 	defer r.UnwatchRuns(watch)
-	// watch.First holds the events that describe the initial state, and watch.Next delivers later ones.
 	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
 	readEvents := func(count int) {
 		for range count {

@@ -69,8 +69,7 @@ func (r *Runner) Replace(j manifest.Job) {
 	r.runStates.PublishJob(r.describeJob(j))
 }
 
-// describeJob returns a job in the form that is published to the scalers, the programs that decide when runs
-// start.
+// describeJob returns a job in the form that is published to the scalers.
 func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 	configuration, err := json.Marshal(j.Configuration)
 	if err != nil { // cannot happen: the configuration holds only strings and numbers

@@ -7,9 +7,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The result of a run (one execution of a job) is written to a file before it is published to the scaler, and
-// kept until the scaler deletes the run. The scaler passes the result on to the queue. Without the file, a run that
-// finishes while the supervisor is stopping would count as interrupted.
+// The result of a run is written to a file before it is published to the scaler, and kept until the scaler deletes the
+// run. The scaler passes the result on to the queue. Without the file, a run that finishes while the supervisor is
+// stopping would count as interrupted.
 
 // saveAsInterrupted stores the result that a run has if the supervisor is killed during its next attempt. The queue
 // may not have learned of that attempt by then, and would repeat it without counting it.

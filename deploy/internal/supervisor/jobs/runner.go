@@ -318,7 +318,6 @@ func (r *Runner) runAttempt(
 func (r *Runner) buildEnv(j manifest.Job, rn *run) ([]string, error) {
 	env := map[string]string{"PYTHONUNBUFFERED": "1"} // otherwise Python buffers its output, and the log lags behind
 	inheritedEnv := r.opts.Environ
-	// j.Inherits is the environment of the `slimfaas up` that added the job, if any.
 	if j.Inherits != nil {
 		inheritedEnv = j.Inherits
 	}

@@ -54,10 +54,9 @@ func testMain(m *testing.M) int {
 	return m.Run()
 }
 
-// startScriptRun starts a run (one execution of a job) of a shell script, and gives the run the specified
-// name. The returned function takes a run state or an event type, and waits until the run reaches that state
-// or such an event arrives. It returns the last status of the run that it saw. The configure functions are
-// called before the run starts.
+// startScriptRun starts a run of a shell script, and gives the run the specified name. The returned function takes a
+// run state or an event type, and waits until the run reaches that state or such an event arrives. It returns the last
+// status of the run that it saw. The configure functions are called before the run starts.
 func startScriptRun(
 	t *testing.T, name, script string, request job.Request, configure ...func(*Runner),
 ) (*Runner, func(state string) wire.LocalRun) {

@@ -11,9 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// blockSize is the number of ports reserved for each stack, which is one local installation of SlimFaas. It
-// leaves ample room for the stack's processes: a queue node needs five ports, an edge (the proxy) five and a
-// scaler two.
+// blockSize is the number of ports reserved for each stack, which is one local installation of SlimFaas. It leaves
+// ample room for the stack's processes: a queue node needs five ports, an edge five and a scaler two.
 const blockSize = 100
 
 // Block is a range of ports reserved for one running stack of this user. Without it, two stacks that start at

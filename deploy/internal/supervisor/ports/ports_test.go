@@ -17,8 +17,8 @@ import (
 // avoidNone is a filter for AssignPorts that excludes no port.
 func avoidNone(int) bool { return false }
 
-// mustReserveBlock reserves a Block, the range of ports of one stack (a running local installation of
-// SlimFaas), until the test ends. The hash of name selects the block that is tried first.
+// mustReserveBlock reserves a Block, the range of ports of one stack, until the test ends. The hash of name selects the
+// block that is tried first.
 func mustReserveBlock(t *testing.T, name string) *Block {
 	t.Helper()
 	block, err := ReserveBlock(name)

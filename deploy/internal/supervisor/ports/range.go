@@ -18,10 +18,9 @@ var popularPorts = []int{
 	3000, 3001, 4000, 4200, 5000, 5001, 5173, 5174, 5432, 5500, 5555, 5672, 8000, 8080, 8081, 8888, 9000,
 }
 
-// Allocator allocates ports to functions. It starts at a random port and cycles through the range, so that a
-// port is reused as late as possible. A client with the address of a stopped replica then gets a refused
-// connection instead of another function. File locks keep two stacks (local SlimFaas instances) of one user
-// from allocating the same port.
+// Allocator allocates ports to functions. It starts at a random port and cycles through the range, so that a port is
+// reused as late as possible. A client with the address of a stopped replica then gets a refused connection instead of
+// another function. File locks keep two stacks of one user from allocating the same port.
 type Allocator struct {
 	minPort, maxPort int
 
@@ -59,7 +58,6 @@ func (a *Allocator) Allocate() (int, error) {
 			}
 		}
 	}
-	// processPorts is the manifest's setting for the range.
 	return 0, fmt.Errorf("no port in processPorts %d–%d is free (SlimFaas uses %d of them)",
 		a.minPort, a.maxPort, len(a.allocated))
 }
@@ -101,7 +99,6 @@ func (l *portLocks) open() error {
 // another stack holds the lock.
 func (l *portLocks) setLock(port int, lockType int16) bool {
 	for {
-		// fcntlLockCommand is the platform's non-blocking command for locking a byte range.
 		err := unix.FcntlFlock(l.file.Fd(), fcntlLockCommand, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
 		if !errors.Is(err, unix.EINTR) {
 			return err == nil

@@ -91,7 +91,6 @@ func (p *Process) supervise(spec Spec) {
 	if graceExpired {
 		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after %s", describeProcesses(t.members),
 			spec.GracePeriod, unix.SignalName(p.stopSignal))
-		// Owner is the user's function, process or job that p belongs to, if any.
 		if spec.Owner != "" {
 			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
 			p.manager.ReportToUser(spec.Owner, p.killReport)

@@ -23,9 +23,9 @@ type nameClaims struct {
 }
 
 // reclaimNames frees the names that other projects no longer need, before a project acquires those in declared.
-// Projects that share a stack (one set of SlimFaas processes) need distinct names, so a registry records which project
-// owns each name, even while it is not running. A name is freed if that project's directory is gone, or if the user has
-// chosen it explicitly for the new one.
+// Projects that share a stack need distinct names, so a registry records which project owns each name, even while it is
+// not running. A name is freed if that project's directory is gone, or if the user has chosen it explicitly for the new
+// one.
 //
 // The result says, by renameKey, why a declared name is not free, and what to do.
 func (n *nameClaims) reclaimNames(ctx context.Context, request wire.LocalJoin, declared []nameEntry) map[string]string {
@@ -103,8 +103,8 @@ func (n *nameClaims) describeStoredState(ctx context.Context, entry nameEntry, e
 	return ""
 }
 
-// remedyForStoredCalls says how to delete the pending async calls and the dead letters (calls that failed permanently)
-// of a function name. The result is empty if there are none.
+// remedyForStoredCalls says how to delete the pending async calls and the dead letters of a function name. The result
+// is empty if there are none.
 func (n *nameClaims) remedyForStoredCalls(ctx context.Context, edge *cli.Edge, name string) (string, error) {
 	suggest := n.suggesterForRival(name)
 	var commands []string

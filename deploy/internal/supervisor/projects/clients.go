@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// firstClientTimeout is how long a stack (a local SlimFaas with everything it runs) waits for its first
-	// client (see clientSet) before it stops.
+	// firstClientTimeout is how long a stack waits for its first client (see clientSet) before it stops.
 	firstClientTimeout = 5 * time.Second
 	// pollInterval is the pause between checks while waiting for another process or client.
 	pollInterval = 25 * time.Millisecond

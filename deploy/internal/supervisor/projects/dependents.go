@@ -16,9 +16,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// wakeTimeout limits how long a failed wake request, which starts a function that has no replicas, is
-// retried. The request fails until the edge (the proxy) has learned of the function. That cannot be checked
-// beforehand for a private function, one that is hidden from external callers.
+// wakeTimeout limits how long a failed wake request, which starts a function that has no replicas, is retried. The
+// request fails until the edge has learned of the function. That cannot be checked beforehand for a private function,
+// one that is hidden from external callers.
 const wakeTimeout = 3 * time.Second
 
 // Waker starts functions through the scaler. A stack without clients needs it too.
@@ -34,8 +34,8 @@ func AlwaysOnFunctions(functions []manifest.Function) []manifest.Function {
 	return slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return f.Spec.ReplicasMin == 0 })
 }
 
-// Wake starts those of the functions for which startsThroughScaler is true. It sends a wake request
-// to the edge (the proxy) instead of starting them directly, as at every later cold start.
+// Wake starts those of the functions for which startsThroughScaler is true. It sends a wake request to the edge instead
+// of starting them directly, as at every later cold start.
 func (w *Waker) Wake(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
 		// A function with a DebugURL is served by a process that the user starts.

@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The agent API is how a scaler (the component that decides replica counts) controls the replicas that run
-// here. Its events and responses must not change, because the scaler may be of another SlimFaas release.
+// The agent API is how a scaler controls the replicas that run here. Its events and responses must not change, because
+// the scaler may be of another SlimFaas release.
 func TestAgentAPIJSONIsStable(t *testing.T) {
 	t.Parallel()
 	fleet := New(Options{
@@ -28,11 +28,9 @@ func TestAgentAPIJSONIsStable(t *testing.T) {
 			{Name: "debugged", DebugURL: "http://127.0.0.1:1"},
 		})
 	t.Cleanup(fleet.Stop)
-	// A component is a supervised process that is not a replica.
 	fleet.PublishComponent(wire.LocalComponent{Name: "queue-0", PID: 41, Alive: true})
 	watch := fleet.Watch()
 	defer fleet.Unwatch(watch)
-	// watch.First holds the events that describe the initial state, and watch.Next delivers later ones.
 	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
 	record := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)

@@ -11,8 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/agent/agentapi"
 )
 
-// Add adds functions to a running fleet (the set of functions whose replicas run as local processes), either
-// all of them or none.
+// Add adds functions to a running fleet, either all of them or none.
 func (f *Fleet) Add(functions []manifest.Function) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -156,8 +155,8 @@ func (f *Fleet) Replace(fn manifest.Function, viaScaler bool) (wasAwake bool) {
 	return wasAwake
 }
 
-// unpublish tells the scalers (the autoscalers, which inform the edges) that a function no longer exists. It
-// stays in removedWorkloads so that Status still lists it. f.mu must be held.
+// unpublish tells the scalers that a function no longer exists. It stays in removedWorkloads so that Status still lists
+// it. f.mu must be held.
 func (f *Fleet) unpublish(w *workload) {
 	f.removedWorkloads = append(f.removedWorkloads, w)
 	delete(f.workloads, w.fn.Name)

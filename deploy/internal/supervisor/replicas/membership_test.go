@@ -13,7 +13,7 @@ import (
 func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	t.Parallel()
 	var other manifest.Function
-	// newFixture starts a fleet (the manager of all replicas) with one function, which the callback copies.
+	// newFixture starts a fleet with one function, which the callback copies.
 	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { other = *f })
 	other.Name += "-other"
 	if err := fixture.fleet.Add([]manifest.Function{other}); err != nil {

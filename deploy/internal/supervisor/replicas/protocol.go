@@ -260,8 +260,8 @@ func (m *monitor) undoNonHTTPDetection() {
 	})
 }
 
-// healthCheckForEdges returns the health check that the edges (the proxies) may run against the replica, or
-// nil if they must wait for the monitor to declare it ready.
+// healthCheckForEdges returns the health check that the edges may run against the replica, or nil if they must wait for
+// the monitor to declare it ready.
 func (m *monitor) healthCheckForEdges() *function.Health {
 	h := m.health
 	if (h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP())) ||

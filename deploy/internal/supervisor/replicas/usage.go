@@ -14,8 +14,8 @@ import (
 )
 
 // UsageSources returns the processes whose CPU and memory usage is reported, each as a agentapi.Consumer: the
-// supervisor, the components (edge, queue and scaler processes), and the replicas that have started. One that
-// has become unready counts too, because it may be too busy for its health check.
+// supervisor, the components, and the replicas that have started. One that has become unready counts too, because it
+// may be too busy for its health check.
 func (f *Fleet) UsageSources(context.Context) []agentapi.Consumer {
 	var sources []agentapi.Consumer
 	for _, pid := range f.ComponentPIDs() {
@@ -63,7 +63,6 @@ func newUsageSource(id, function string, readUsage func() (int64, time.Duration,
 		Function: function,
 		Read: func(context.Context) (agentapi.Reading, error) {
 			memoryBytes, cpuTime, err := readUsage()
-			// Reading.Processor is the total CPU time used so far.
 			return agentapi.Reading{At: time.Now(), Memory: memoryBytes, Processor: cpuTime}, err
 		},
 	}

@@ -35,8 +35,8 @@ func (s Dir) Path(parts ...string) string {
 	return filepath.Join(append([]string{s.Root}, parts...)...)
 }
 
-// IsPaused reports whether a function is kept at zero replicas by `slimfaas pause`. The scalers (the
-// autoscaling processes) record that in a file in this directory, which package override reads.
+// IsPaused reports whether a function is kept at zero replicas by `slimfaas pause`. The scalers record that in a file
+// in this directory, which package override reads.
 func (s Dir) IsPaused(function string) bool {
 	return slices.Contains(override.ReadPaused(s.Root), function)
 }

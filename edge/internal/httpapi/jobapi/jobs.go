@@ -37,7 +37,7 @@ type Queue interface {
 	ListJobSchedules(context.Context, *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error)
 }
 
-// Routes serves the routes for jobs and their schedules. A run is one execution of a job.
+// Routes serves the routes for jobs and their schedules.
 type Routes struct {
 	Queue         Queue
 	LongPollSlots *quota.Pool // limits the requests that wait for a run to finish
@@ -348,7 +348,6 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 	case err != nil:
 		j.writeQueueError(w, httpapi.QueueProblems{}, err)
 		return
-	// Unavailable is the reason why this installation cannot run jobs, or empty if it can.
 	case response.GetUnavailable() != "":
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"Jobs are unavailable: "+response.GetUnavailable()+"."))
@@ -361,7 +360,6 @@ func (j Routes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *ht
 			j.Log.Error("invalid job configuration", "job", entry.GetJob().GetName(), "err", err)
 			continue
 		}
-		// Queued is the number of waiting runs, and Begun lists the runs that have started.
 		item := statusview.JobStatus{
 			Name:              entry.GetJob().GetName(),
 			Visibility:        configuration.Visibility,

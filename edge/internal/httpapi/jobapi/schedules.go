@@ -79,7 +79,6 @@ func (j Routes) putSchedules(w http.ResponseWriter, r *http.Request, info *httpa
 		j.writeQueueError(w, httpapi.QueueProblems{}, err)
 		return
 	}
-	// Neighbor lists the namespaces in which the caller counts as internal.
 	putChange.Neighbor = neighbor
 	ids := make([]idResponse, 0, len(schedules))
 	for _, entry := range putChange.GetSchedules() {
@@ -287,7 +286,6 @@ func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSche
 			DependsOn: []string{},
 			Problem:   entry.GetProblem(),
 		}
-		// Configured means that the schedule comes from the job's configuration, not from the API.
 		if entry.GetConfigured() {
 			item.ID = item.ID[:8]
 		}

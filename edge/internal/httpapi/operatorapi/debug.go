@@ -51,7 +51,6 @@ func (o Routes) serveDebug(w http.ResponseWriter, r *http.Request, info *httpapi
 				"scaler is running, then retry.")
 		p.Title = "Scaler unavailable"
 		problem.Write(w, p)
-	// Problem is the scaler's reason for rejecting the query.
 	case response.GetProblem() != "":
 		writeDebugError(w, response.GetProblem())
 	default:

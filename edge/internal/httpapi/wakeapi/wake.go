@@ -38,7 +38,6 @@ func Register(api *httpapi.API, waker Waker, calls Calls) {
 		switch {
 		case ok && !waitIsValid:
 			httpapi.WriteBadRequest(w, "The wait parameter must be a duration of at most 60s, such as 30s or 500ms.")
-		// PausedBy names the paused function, which is f itself or one of its dependencies.
 		case ok && f.PausedBy() != "":
 			problem.Write(w, httpapi.PausedProblem(f, info))
 		case ok && f.StoppedBy(time.Now()) != "":

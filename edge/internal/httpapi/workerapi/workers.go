@@ -19,8 +19,7 @@ type Hub interface {
 	Accept(http.ResponseWriter, *http.Request, worker.Identity)
 }
 
-// Routes configures /ws. A worker is a process that connects there by WebSocket, and registers a
-// function name to receive that function's calls.
+// Routes configures /ws.
 type Routes struct {
 	Hub Hub
 	// AllowAnyone lets anyone register any name. A worker that is admitted only by this setting counts as external.

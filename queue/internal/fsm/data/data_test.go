@@ -22,7 +22,7 @@ const (
 	filesTable = wire.DataTable_DATA_TABLE_FILES
 )
 
-// fixture is an fsm.Machine with this package's Kind (a pluggable state machine) and an in-memory store.
+// fixture is an fsm.Machine with this package's Kind and an in-memory store.
 type fixture struct {
 	t        *testing.T
 	machine  *fsm.Machine

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fixture is a state machine with an in-memory store. Jobs are its only kind (pluggable state machine).
+// fixture is a state machine with an in-memory store. Jobs are its only kind.
 type fixture struct {
 	t          *testing.T
 	machine    *fsm.Machine
@@ -57,8 +57,8 @@ func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
 func testID(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
 
-// submitChange returns a change that queues a run (one execution) of the job "daisy". CallerKind, the class
-// of the submitter (such as internal or external), varies with the run's number.
+// submitChange returns a change that queues a run of the job "daisy". CallerKind, the class of the submitter (such as
+// internal or external), varies with the run's number.
 func submitChange(runNumber int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Submit{
@@ -72,8 +72,7 @@ func submitChange(runNumber int) *wire.JobChange {
 	}
 }
 
-// beginChange returns a change in which a scaler, the process that executes runs, starts one. epoch is the
-// scaler's leadership term.
+// beginChange returns a change in which a scaler starts one. epoch is the scaler's leadership term.
 func beginChange(runNumber int, epoch uint64) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: testID(runNumber), Epoch: epoch}}}
 }

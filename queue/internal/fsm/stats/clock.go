@@ -17,7 +17,6 @@ func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
 	defer s.flushDirty(e)
 	now := e.NowUnixMs()
-	// Statistics are kept at several time resolutions, one for each Range.
 	for resolution := range numRanges {
 		s.meta.KeptFrom[resolution] = min(s.meta.KeptFrom[resolution], now) // the retention cutoff
 	}
@@ -25,8 +24,6 @@ func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 		clampSpan(s.meta.Term, now)
 	}
 	for _, f := range s.functions {
-		// LevelSince is when the replica count last changed, and Watched holds the intervals during which the
-		// function existed.
 		if f.GetLevelSince() <= now { // none of the intervals ends after LevelSince
 			continue
 		}

@@ -28,8 +28,6 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKindRecords {
-			// BucketKindRecords holds the records of pluggable state machines. A key's first byte identifies
-			// its owner.
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}

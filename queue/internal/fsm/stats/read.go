@@ -55,8 +55,8 @@ func (s *State) SumsPerStep(name string, r Range, now int64) (steps []Sums, avai
 				WakeSeconds: float64(sums.WakeSeconds),
 			})
 		}
-		// Watched holds the intervals during which the function existed. If the first one begins before the
-		// end of the earliest step with data, its start is the more exact time.
+		// If the first Watched interval begins before the end of the earliest step with data, its start is the more
+		// exact time.
 		if len(f.Watched) > 0 && f.Watched[0].GetFrom() < earliestDataMs+r.StepMs() {
 			earliestDataMs = f.Watched[0].GetFrom()
 		}

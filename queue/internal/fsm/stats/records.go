@@ -89,7 +89,6 @@ func (s *State) Load(key, value []byte) error {
 	}
 	switch id := binary.BigEndian.Uint32(key[1:]); key[0] {
 	case tableMeta:
-		// KeptFrom holds one retention cutoff for each Range.
 		if proto.Unmarshal(value, s.meta) != nil || len(s.meta.GetKeptFrom()) != int(numRanges) {
 			return errMalformedRecord
 		}

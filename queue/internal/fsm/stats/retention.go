@@ -51,8 +51,6 @@ func (s *State) dropPagesBefore(r Range, firstKeptPage, now int64) {
 		// The position of firstKeptPage, whether or not it exists, is the number of older pages.
 		n, _ := f.findPage(r, firstKeptPage)
 		s.dropPages(f, r, n)
-		// Level holds the function's replica count, and LevelSince the time of its last change. A nil Level
-		// means that the function was deleted at that time.
 		if f.Level == nil && f.GetLevelSince() <= s.meta.KeptFrom[Week] && len(f.pages[Hour])+len(f.pages[Week]) == 0 {
 			s.dropFunction(f)
 		}

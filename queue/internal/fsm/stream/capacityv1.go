@@ -6,7 +6,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// This file has the eviction rules of version 1. They apply to older log entries, and while an older node is a member.
+// This file has the eviction rules of version 1. They apply to older log entries.
 
 // backpressureMs is how long a message that a subscriber still needs is protected from its own stream's
 // publishers when the capacity is used up.

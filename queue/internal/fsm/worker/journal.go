@@ -10,9 +10,8 @@ import (
 // maxJournalEntries is the number of changes after which the older half of the journal is dropped.
 const maxJournalEntries = 8192
 
-// journal lists the functions that recent commands changed. Scalers poll ChangesSince to build the function table,
-// and the journal saves them from reading all functions each time a worker registers. A worker is a replica
-// that connects to an edge and registers under a function name.
+// journal lists the functions that recent commands changed. Scalers poll ChangesSince to build the function table, and
+// the journal saves them from reading all functions each time a worker registers.
 //
 // The journal is kept only in memory. It may differ from node to node, which is safe because it never affects
 // the result of a Raft command.

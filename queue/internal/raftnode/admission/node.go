@@ -143,8 +143,7 @@ func (n *Node) SetState(s State) {
 func (n *Node) recordStatus(peer *Peer, peerStatus Status) {
 	// ReportedEmptyDir stays set once the peer has reported being empty or only just bootstrapped.
 	peer.ReportedEmptyDir = peer.ReportedEmptyDir || peerStatus.hasNeverCommitted()
-	// These are the newest command versions that the peer can read, overall and for each kind (pluggable
-	// state machine).
+	// These are the newest command versions that the peer can read, overall and for each kind.
 	if peerStatus.EncodingVersion != peer.EncodingVersion || !maps.Equal(peerStatus.KindVersions, peer.KindVersions) {
 		peer.EncodingVersion = peerStatus.EncodingVersion
 		peer.KindVersions = peerStatus.KindVersions
@@ -153,7 +152,6 @@ func (n *Node) recordStatus(peer *Peer, peerStatus Status) {
 	if peerStatus.State != Admitted.String() {
 		return // only a fully admitted peer's progress is worth remembering
 	}
-	// An incarnation is one run of the peer's process.
 	if peerStatus.Incarnation != peer.Incarnation {
 		peer.setIncarnation(peerStatus.Incarnation)
 		n.HasUnsavedRecords = true

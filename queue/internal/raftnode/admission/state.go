@@ -92,8 +92,7 @@ type Status struct {
 	UnixMs          int64   `json:"unix_ms"`    // the node's wall clock when it sent the status
 	// EncodingVersion is the newest command encoding that the node can read.
 	EncodingVersion byte `json:"encoding,omitempty"`
-	// KindVersions maps each kind (pluggable state machine) that the node knows to the newest command version
-	// that it can read.
+	// KindVersions maps each kind that the node knows to the newest command version that it can read.
 	KindVersions map[string]uint8 `json:"kinds,omitempty"`
 	// RequesterProgress is the highest progress that the responder remembers of the requester's earlier
 	// incarnations. A requester that has less has lost data. It is only set in responses.

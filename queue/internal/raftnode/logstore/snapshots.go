@@ -124,7 +124,6 @@ func (s *SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	meta := *s.latest
 	s.mu.Unlock()
-	// HasIncoming reports whether a snapshot received from the leader is waiting to be installed.
 	if s.StateStore.HasIncoming() {
 		// Raft opens a snapshot that it has just received in order to pass it to FSM.Restore, which installs
 		// the received file directly and reads nothing.

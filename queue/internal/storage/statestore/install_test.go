@@ -48,7 +48,6 @@ func TestReceivedSnapshotIsInstalledOnlyIfOpenRequiresIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	s = reopen(0)
-	// DurableIndex is the log index of the state on disk.
 	if _, err := os.Stat(s.path(incomingFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("Stat() of the partial snapshot: error = %v, want %v", err, os.ErrNotExist)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// Kinds are pluggable state machines, which earlier releases do not have. Such a release can open the store's
-// bbolt file as long as no kind has written a record to it. After that, the file's format version must be
-// higher, so that the release rejects the file rather than lose the record.
+// Earlier releases have no kinds. Such a release can open the store's bbolt file as long as no kind has written a
+// record to it. After that, the file's format version must be higher, so that the release rejects the file rather than
+// lose the record.
 func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -31,8 +31,8 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 	const partCount, partBytes = 40, 256 << 10 // more than fits into the in-memory write buffer
 	part := func(n int) []byte { return bytes.Repeat([]byte{byte(n + 1)}, partBytes) }
 	id := raftcmd.ID{1}
-	// An upload belongs to a session, the registration of a process with the queue. Kind 1 says that the
-	// process is an edge (a proxy). The session's ID is the index of this log entry, 1.
+	// An upload belongs to a session, the registration of a process with the queue. Kind 1 says that the process is an
+	// edge. The session's ID is the index of this log entry, 1.
 	commit(raftcmd.OpenSession{Name: "edge-0", Incarnation: "i", Kind: 1})
 	for n := range partCount {
 		commit(raftcmd.PutPart{ID: id, Session: 1, Number: uint32(n), Data: part(n)})

@@ -32,9 +32,8 @@ var (
 // version, 2 has no blocks of call records, and 3 has no references to the log.
 const fileVersionBase = 4
 
-// fileVersionWithKinds is the version of a file that contains records of kinds (pluggable state machines). The
-// version is only raised with the first such record, so that a release without kinds can open the file until
-// then, and rejects it afterwards.
+// fileVersionWithKinds is the version of a file that contains records of kinds. The version is only raised with the
+// first such record, so that a release without kinds can open the file until then, and rejects it afterwards.
 const fileVersionWithKinds = 5
 
 // fileVersionWithOrigins is the version of a file that has contained a call with an fsm.Origin. It too is raised

@@ -14,8 +14,8 @@
 // # Why a log of our own
 //
 // The queue is limited by CPU time, and raft-boltdb rewrites a tree and syncs twice for each append. Turning off its
-// fsync gains little. raft-wal silently opens a log that is half missing, depends on etcd 3.3, and is experimental.
-// Losing even one acknowledged entry in a crash would overturn this decision.
+// fsync gains little. raft-wal cannot detect a lost last segment, and does not check every read. Losing even one
+// acknowledged entry in a crash would overturn this decision.
 //
 // # Damage
 //

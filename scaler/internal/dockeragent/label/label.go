@@ -30,8 +30,8 @@ const (
 // DefaultNamespace applies to a container without the label Namespace.
 const DefaultNamespace = "default"
 
-// ComposeNumberBase is added to the Compose container number of a clone (a copy of a user's container that
-// serves as an extra replica), to keep it far above the numbers that Compose assigns.
+// ComposeNumberBase is added to the Compose container number of a clone, to keep it far above the numbers that Compose
+// assigns.
 const ComposeNumberBase = 1000
 
 // InNamespace reports whether a container belongs to the installation with the given namespace.

@@ -55,8 +55,8 @@ type Options struct {
 	JobProblems []string
 }
 
-// Manager runs jobs, and implements agentapi.Runs. Each run (one execution of a job) has its own
-// container, which the engine (Docker or Podman) restarts on failure.
+// Manager runs jobs, and implements agentapi.Runs. Each run has its own container, which the engine (Docker or Podman)
+// restarts on failure.
 //
 // The engine holds all essential state. One goroutine per run inspects the container after each event and
 // takes the next step, so this process, the agent, can exit at any moment without losing a run or starting it

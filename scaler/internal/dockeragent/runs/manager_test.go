@@ -267,7 +267,6 @@ func TestRunJSONIsStable(t *testing.T) {
 	setJobs(job.Configurations{"report": configuration})
 	watcher := r.WatchRuns()
 	defer r.UnwatchRuns(watcher)
-	// First holds the events of the initial snapshot, and the channel Next those that follow.
 	transcript := bytes.NewBuffer(bytes.Join(watcher.First, nil))
 	setJobs(r.configuredJobs) // no change, so no event
 	id := uuid.MustParse("01234567-89ab-7def-8123-456789abcdef")

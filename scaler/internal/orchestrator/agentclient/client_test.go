@@ -24,8 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// binDir is where TestMain has put the demo function and the supervisor (bin/local), which runs functions
-// as local processes.
+// binDir is where TestMain has put the demo function and the local supervisor, which runs functions as local processes.
 var binDir string
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
@@ -101,7 +100,7 @@ jobs:
   endless: {command: [%[2]s/demo-function, sleep, 10m], annotations: {SlimFaas/Job: "true"}}
 `
 
-// startSupervisor runs bin/local with manifest until the test ends, and returns its state directory.
+// startSupervisor runs the local supervisor with manifest until the test ends, and returns its state directory.
 func startSupervisor(t *testing.T) string {
 	t.Helper()
 	port := netip.MustParseAddrPort(testkit.FreeAddresses(t, 1)[0]).Port()

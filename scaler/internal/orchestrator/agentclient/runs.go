@@ -25,8 +25,7 @@ var (
 	_ orchestrator.OutputReader = (*Driver)(nil)
 )
 
-// StartRun implements orchestrator.Runner. It asks the agent, the process that starts containers or local
-// processes for the scaler, to start one run of a job.
+// StartRun implements orchestrator.Runner. It asks the agent to start one run of a job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
 	encodedRun, err := json.Marshal(request.Spec)
 	if err != nil {
@@ -237,7 +236,6 @@ var runPhases = map[string]orchestrator.RunPhase{
 }
 
 func runFromWire(wireRun *wire.LocalRun) orchestrator.Run {
-	// Arriving means that the run may already be using an address that Host does not show yet.
 	return orchestrator.Run{
 		Name:             wireRun.Name,
 		ID:               wireRun.ID,

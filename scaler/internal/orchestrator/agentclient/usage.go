@@ -18,8 +18,7 @@ const maxUsageBytes = 4 << 20
 
 var _ orchestrator.Meter = (*Driver)(nil)
 
-// Usage implements orchestrator.Meter. It asks the agent, the process that runs the replicas, for their
-// memory and CPU usage.
+// Usage implements orchestrator.Meter. It asks the agent for their memory and CPU usage.
 func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -39,7 +38,6 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	if err := json.NewDecoder(io.LimitReader(response.Body, maxUsageBytes)).Decode(&measured); err != nil {
 		return usage, fmt.Errorf("decode replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
-	// measured.Own is the total usage of SlimFaas's own processes.
 	usage = orchestrator.Usage{
 		PerReplica:    make(map[string]orchestrator.Resources, len(measured.Replicas)),
 		SlimFaasTotal: resourcesFromWire(measured.Own),

@@ -17,8 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/orchestratortest"
 )
 
-// namespaceManifest defines a test namespace with a pod that stands in for an edge (the SlimFaas proxy). Its
-// format argument is the namespace's name.
+// namespaceManifest defines a test namespace with a pod that stands in for an edge. Its format argument is the
+// namespace's name.
 const namespaceManifest = `
 apiVersion: v1
 kind: Namespace

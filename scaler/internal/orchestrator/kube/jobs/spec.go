@@ -23,8 +23,8 @@ import (
 
 // Labels on the Jobs that the scaler creates, and on their pods.
 const (
-	// labelInstallation holds the namespace of the SlimFaas installation that owns a run (one execution of a
-	// SlimFaas job), so that other installations in the cluster ignore it.
+	// labelInstallation holds the namespace of the SlimFaas installation that owns a run, so that other installations
+	// in the cluster ignore it.
 	labelInstallation = "slimfaas.io/runs-of"
 	labelRunID        = "slimfaas.io/run" // the run's id in the queue
 	// labelFailsIfStopped marks a Job whose success does not count if its pod was deleted before it exited.

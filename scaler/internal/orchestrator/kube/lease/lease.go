@@ -1,7 +1,7 @@
 // Package lease elects the leader among the scalers.
 //
-// Leader election uses a Lease with client-go's timings. The code is ours to maintain, because client-go releases the
-// Lease before the leader's work has stopped.
+// Leader election uses a Lease with client-go's timings. The code is ours to maintain, because client-go's package
+// resourcelock imports the whole clientset, which the scaler avoids.
 package lease
 
 import (
