@@ -296,6 +296,7 @@ func (p *pattern) match(path, remainingPath string) (Route, bool) {
 // its rules to the resolved path but forwards the raw one, so /publish-event/a/../../function/b passes a rule that
 // admits only /function/.
 func resolvesToCall(rawPath string) bool {
+	rawPath, _, _ = strings.Cut(rawPath, "#") // nginx resolves nothing after it
 	if decoded, err := url.PathUnescape(rawPath); err == nil {
 		rawPath = decoded
 	}

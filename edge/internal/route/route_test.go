@@ -30,6 +30,7 @@ func TestParse(t *testing.T) {
 		{"/publish-stream/..", route.PublishStream, "..", "/", ""},
 		{"/publish-event/news/../../Async-Function/fib", route.Unknown, "", "", ""},
 		{"/publish-event/news/../../function/fib", route.Unknown, "", "", ""},
+		{"/publish-event/news/../../function/fib#/../../x", route.Unknown, "", "", ""},
 		{"/publish-stream/news//.%2F%2e%2E/../function/fib", route.Unknown, "", "", ""},
 		{"/data/sets/..%2F..%2Ffunction%2Ffib", route.Unknown, "", "", ""},
 		{"/function/%66ib/x", route.Function, "fib", "/x", ""},
