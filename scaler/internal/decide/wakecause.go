@@ -37,7 +37,7 @@ func (ev *Evaluator) WakeCause(f *Function) (kind function.ActivityKind, text st
 		return function.ActivityPlatform, awake.text
 	}
 	if f.Spec.ReplicasMin > 0 {
-		return function.ActivityMinimum, fmt.Sprintf("SlimFaas/ReplicasMin is %d", f.Spec.ReplicasMin)
+		return function.ActivityMinimum, fmt.Sprintf("%s is %d", f.Spec.ReplicasMinKey(), f.Spec.ReplicasMin)
 	}
 	return function.ActivityPlatform, "it was deployed, or started outside SlimFaas"
 }

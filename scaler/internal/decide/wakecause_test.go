@@ -48,6 +48,10 @@ func TestWakeCause(t *testing.T) {
 		"the minimum": {
 			func(db, _ *decide.Function) { db.Spec.ReplicasMin = 1 }, function.ActivityMinimum, "ReplicasMin is 1",
 		},
+		"the minimum under its other name": {func(db, _ *decide.Function) {
+			db.Spec.ReplicasMin = 1
+			db.Spec.ReplicasMinFrom = function.AnnotationMinIdleReplicas
+		}, function.ActivityMinimum, "MinIdleReplicas is 1"},
 		"docker start": {func(db, _ *decide.Function) {
 			db.RequestedReplicas = 1
 			db.DiscoveredOrStartedAt = noon
