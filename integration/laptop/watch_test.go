@@ -205,6 +205,33 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 	}
 }
 
+func TestWatchRestartsCrashedFunctionThatReloadsItself(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "node")
+	const app = `const fs = require('node:fs')
+if (fs.existsSync('../crashed')) process.exit(1)
+require('node:http').createServer((req, res) => res.end('version 1')).listen(process.env.PORT)
+setInterval(() => fs.existsSync('../crashed') && process.exit(1), 50)
+`
+	dir := writeApp(t, "shop", map[string]string{"app.js": app, "Procfile": "web: node app.js --hot\n"})
+	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	up.Get("/", "version 1")
+	if err := os.WriteFile(filepath.Join(dir, "..", "crashed"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	awaitOutput := func(want string) {
+		t.Helper()
+		if !waitUntil(waitTimeout, func() bool { return strings.Contains(up.Output(), want) }) {
+			t.Fatalf("output = %q, want it to contain %q", up.Output(), want)
+		}
+	}
+	awaitOutput("crash 1")
+	if err := os.WriteFile(filepath.Join(dir, "app.js"), []byte(app+"// saved\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	awaitOutput("app.js has changed")
+}
+
 func TestWatchSeesSaveAtStart(t *testing.T) {
 	harness.LimitedParallel(t)
 	files := map[string]string{"z/config.json": "{}", "Procfile": "web: exec sleep 600\n"}

@@ -9,15 +9,17 @@ import (
 
 var (
 	// reloaderPattern matches commands that watch their files, or read them for each request.
-	reloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:--(?:watch|hot|reload)\S*|watch|watchexec|watchfiles|nodemon|` +
-		`ts-node-dev|air|vite|parcel|webpack-dev-server|(?:webpack|ng|vue-cli-service|jekyll|mkdocs|artisan) serve|` +
+	reloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:--(?:watch(?:-path|-hmr)?|hot|reload)(?:=\S+)?|` +
+		`watch|watchexec|watchfiles|nodemon|ts-node-dev|air|vite|parcel|webpack-dev-server|` +
+		`(?:webpack|ng|vue-cli-service|jekyll|mkdocs|artisan) serve|` +
 		`(?:next|nuxt|nuxi|astro|remix|react-router|vinxi|wrangler|fastapi|turbo(?: run)?) dev|gatsby develop|` +
 		`(?:react-scripts|docusaurus) start|quarkus:dev|quarkusDev|runserver|flask .*--debug|rails s|` +
 		`(?:rails|hugo) server|php -S|slimfaas files|http\.server)(?: |$)`)
-	noReloadPattern = lazyregexp.MustCompile(`--no-?reload\b|\bvite (?:preview|build)\b`)
+	noReloadPattern = lazyregexp.MustCompile(
+		`--no-?(?:reload|watch)\b|--(?:watch|reload)[= ]false\b|\bvite (?:preview|build)\b|^go run \.`)
 	// partialReloaderPattern matches reloaders that miss some edits. Rails reads its initializers only once, and
-	// concurrently also runs other commands.
-	partialReloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:rails|concurrently) `)
+	// Jekyll its configuration. concurrently and turbo also run other commands.
+	partialReloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:rails|jekyll|concurrently|turbo) `)
 )
 
 // ReloadsItself reports whether a shell command that runs in dir is known to apply edits without a restart.

@@ -60,7 +60,9 @@ func TestNeedsNoRestart(t *testing.T) {
 		"tsc --watch & nodemon dist/a.js": true, "python3 manage.py runserver": true,
 		"bin/rails server": false, "bundle exec rails s -p 80": false, "npm run api": false, "npm run both": false,
 		`concurrently "vite" "node api.js"`: false, "tsc && node --watch dist/a.js": false, "cd web": false,
-		"vite preview": false,
+		"vite preview": false, "turbo dev": false, "bundle exec jekyll serve": false, "go run ./cmd/parcel": false,
+		"node a.js --reload-interval 5": false, "node a.js --hotel=7": false, "ng serve --watch=false": false,
+		"ng serve --no-watch": false, "node --watch-path=src a.js": true, "uvicorn a:app --reload --reload-dir a": true,
 	} {
 		if got := NeedsNoRestart(dir, command); got != want {
 			t.Errorf("NeedsNoRestart(%q) = %t, want %t", command, got, want)

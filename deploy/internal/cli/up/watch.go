@@ -126,6 +126,15 @@ func (s *session) isAtRest(ctx context.Context, t watchTarget) bool {
 	})
 }
 
+// isUnreadyFunction reports whether t is a function that has no ready replica.
+func (s *session) isUnreadyFunction(ctx context.Context, t watchTarget) bool {
+	status, _ := s.client.Status(ctx) // without a supervisor, the session is about to end
+	isReady := func(r wire.LocalReplica) bool { return r.State == wire.LocalReady }
+	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
+		return w.Name == t.restartRequest.Function && !slices.ContainsFunc(w.Replicas, isReady)
+	})
+}
+
 // restartOnChange restarts the targets when the user changes a file in o.Dir, until ctx ends.
 func (s *session) restartOnChange(ctx context.Context, o filewatch.Options, targets []watchTarget) {
 	for _, t := range targets {
@@ -135,6 +144,9 @@ func (s *session) restartOnChange(ctx context.Context, o filewatch.Options, targ
 	}
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
+			if t.hasOwnWatcher && s.isUnreadyFunction(ctx, t) {
+				t.hasOwnWatcher = false // its watcher may have crashed with it
+			}
 			path, affected := s.findRelevantChange(t, o.Dir, paths)
 			if !affected || s.isAtRest(ctx, t) {
 				continue // a sleeping function reads the changed files when it wakes
