@@ -16,7 +16,7 @@ x-ours: &ours
   logging: &logging {driver: json-file, options: {max-size: 10m, max-file: "3"}}
 
 # Each health check starts a process, which costs more than an idle program. Within the start period, Docker 27 and newer
-# check every 5 s. Older engines and Compose 1 reject start_interval.
+# check every 5 s. Older engines first check after a whole interval. Compose 1 rejects start_interval.
 x-health: &health {interval: 30s, start_period: 30s, timeout: 5s, retries: 3}
 
 x-queue: &queue
