@@ -86,7 +86,8 @@ var allowedImporters = map[string][]string{
 	"github.com/robfig/cron":                {"shared/util/cron"},
 	"github.com/santhosh-tekuri/jsonschema": {"deploy/internal/cli/validate"},
 	"github.com/spf13/cobra": {
-		"edge/cli", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files", "deploy/internal/cli/up",
+		"edge/cli", "edge/command", "deploy/slimfaas", "deploy/internal/cli/local", "deploy/internal/cli/files",
+		"deploy/internal/cli/up",
 	},
 	"go.etcd.io/bbolt":         {"queue/internal/storage/statestore", "queue/internal/storage/boltfile", "queue/internal/raftnode/..."},
 	"go.opentelemetry.io/otel": {"edge/internal/telemetry/tracing"},
