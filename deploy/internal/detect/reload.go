@@ -20,6 +20,8 @@ var (
 	// partialReloaderPattern matches reloaders that miss some edits. Rails reads its initializers only once, and
 	// Jekyll its configuration. concurrently and turbo also run other commands.
 	partialReloaderPattern = lazyregexp.MustCompile(`(?:^|[ /])(?:rails|jekyll|concurrently|turbo) `)
+	// scriptArgumentsPattern matches a call of a script that only adds an address, as `npm run dev -- --port 80` does.
+	scriptArgumentsPattern = lazyregexp.MustCompile(`^(npm run \S+|npm start) --(?: --(?:port|host)(?:[= ][^-\s]\S*)?)+$`)
 )
 
 // ReloadsItself reports whether a shell command that runs in dir is known to apply edits without a restart.
@@ -55,6 +57,6 @@ func expandScripts(dir, command string) []string {
 	if p.Scripts == nil {
 		p.Scripts = map[string]any{}
 	}
-	p.Scripts[entryScript] = command
+	p.Scripts[entryScript] = scriptArgumentsPattern.ReplaceAllString(command, "$1")
 	return p.scriptCommands(entryScript)
 }

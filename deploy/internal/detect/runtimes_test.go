@@ -62,6 +62,7 @@ func TestNeedsNoRestart(t *testing.T) {
 		`concurrently "vite" "node api.js"`: false, "tsc && node --watch dist/a.js": false, "cd web": false,
 		"vite preview": false, "turbo dev": false, "bundle exec jekyll serve": false, "go run ./cmd/parcel": false,
 		"node a.js --reload-interval 5": false, "node a.js --hotel=7": false, "ng serve --watch=false": false,
+		"npm run dev -- --port {port} --host": true, "npm run api -- --port=80": false, "npm run dev -- preview": false,
 		"ng serve --no-watch": false, "node --watch-path=src a.js": true, "uvicorn a:app --reload --reload-dir a": true,
 	} {
 		if got := NeedsNoRestart(dir, command); got != want {
