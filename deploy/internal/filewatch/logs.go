@@ -34,6 +34,7 @@ func NewLogWatcher(dir string) *LogWatcher {
 
 // Subscribe returns a signal for each time that the named file is created, written or rotated. It replaces an earlier
 // subscription to that file. It returns nil if the directory cannot be watched, and the caller must then poll.
+// It must also poll once the signal is closed.
 func (w *LogWatcher) Subscribe(name string) notify.Signal {
 	if w.notifier == nil || w.notifier.Add(w.dir) != nil {
 		return nil
@@ -52,6 +53,24 @@ func (w *LogWatcher) Close() {
 	w.running.Wait()
 }
 
+// signal passes an event on. If a log or the directory is deleted, it ends all subscriptions, because a directory that
+// is created again is not watched. The directory's own event comes only when no log in it is open.
+func (w *LogWatcher) signal(event fsnotify.Event) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	subscriber := w.signals[filepath.Base(event.Name)]
+	isLogDeleted := subscriber != nil && event.Has(fsnotify.Remove)
+	isDirGone := event.Name == w.dir && event.Has(fsnotify.Remove|fsnotify.Rename)
+	if !isLogDeleted && !isDirGone {
+		subscriber.Send() // does nothing for a file without a subscription
+		return
+	}
+	for _, signal := range w.signals {
+		close(signal)
+	}
+	clear(w.signals)
+}
+
 func (w *LogWatcher) signalChanges() {
 	for {
 		select {
@@ -59,9 +78,7 @@ func (w *LogWatcher) signalChanges() {
 			if !isOpen {
 				return
 			}
-			w.mu.Lock()
-			w.signals[filepath.Base(event.Name)].Send() // does nothing for a file without a subscription
-			w.mu.Unlock()
+			w.signal(event)
 		case <-w.notifier.Errors: // events of any file may have been lost
 			w.mu.Lock()
 			for _, signal := range w.signals {

@@ -39,7 +39,7 @@ func logSizes(dir string) map[string]int64 {
 
 // followLog calls onLine for each line of a log after offset, except those that match lifecycleLinePattern.
 // Once ctx is done, it reads to the end and returns. The log need not exist yet, and may be rotated.
-// It reads again at each signal of changed, or polls if that is nil.
+// It reads again at each signal of changed, or polls if that is nil or closed.
 func followLog(ctx context.Context, path string, offset int64, changed notify.Signal, onLine func(string)) {
 	var file *os.File
 	var lines *bufio.Reader
@@ -81,7 +81,10 @@ func followLog(ctx context.Context, path string, offset int64, changed notify.Si
 			continue
 		}
 		select {
-		case <-changed:
+		case _, isOpen := <-changed:
+			if !isOpen {
+				changed = nil
+			}
 		case <-ctx.Done():
 		}
 	}

@@ -2,6 +2,7 @@ package up
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,6 +28,33 @@ func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 		}
 		checkFollowLog(t, filepath.Join(dir, "fn-shop-0.log"), changed)
 	})
+}
+
+func TestWatchedLogIsFollowedIntoANewDirectory(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "logs")
+	path := filepath.Join(dir, "fn-shop-0.log")
+	create := func(text string) {
+		if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	create("one\n")
+	watcher := filewatch.NewLogWatcher(dir)
+	defer watcher.Close()
+	lines := make(chan string, 2)
+	go followLog(t.Context(), path, 0, watcher.Subscribe(filepath.Base(path)), func(line string) { lines <- line })
+	for _, want := range []string{"one", "two"} {
+		select {
+		case line := <-lines:
+			if line != want {
+				t.Fatalf("line = %q, want %q", line, want)
+			}
+		case <-time.After(testkit.Deadline):
+			t.Fatalf("no line, want %q", want)
+		}
+		create("two\n")
+	}
 }
 
 func TestWatchedLogIsReadOnlyAtSignal(t *testing.T) {
