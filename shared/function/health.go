@@ -40,12 +40,6 @@ const (
 	maxSuccessThreshold          = 1000
 )
 
-// DefaultHealth returns the probe that applies if none is configured.
-func DefaultHealth() Health {
-	health, _ := ReadHealth(nil)
-	return health
-}
-
 // ReadHealth parses a probe from its decoded YAML or JSON fields, whose values are strings, bools, maps of
 // strings, or json.Numbers. The keys of the returned problems are field names.
 func ReadHealth(fields map[string]any) (Health, Problems) {

@@ -148,7 +148,7 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 		t.Errorf("notifications = %q, want %q, with or without a last one for gone", notified, want)
 	}
 	other := New()
-	for _, r := range table.RecordsSince(nil) {
+	for _, r := range table.recordsSinceLocked(nil) {
 		other.Apply(r)
 	}
 	if !other.Matches(table.Digest()) {

@@ -34,14 +34,8 @@ func (t *Table) Matches(d *wire.TableDigest) bool {
 	return wanted == t.currentFingerprint || t.recentFingerprints.contains(wanted)
 }
 
-// RecordsSince returns the records newer than version, or all if version is nil, oldest first. It includes
+// recordsSinceLocked returns the records newer than version, or all if version is nil, oldest first. It includes
 // deletions.
-func (t *Table) RecordsSince(version *wire.Version) []*wire.FunctionRecord {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.recordsSinceLocked(version)
-}
-
 func (t *Table) recordsSinceLocked(version *wire.Version) []*wire.FunctionRecord {
 	var records []*wire.FunctionRecord
 	for i := range t.shards {

@@ -195,18 +195,5 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 		for range client.PullTable(t.Context(), nil) {
 			break // stopping early must be safe
 		}
-		p := NewPuller(token, nil)
-		defer p.Close()
-		c.nodes[1].tablePages = want
-		pages := 0
-		for _, err := range p.Pull(t.Context(), c.nodes[1].proxy.Addr(), &wire.Version{Epoch: 1}) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			pages++
-		}
-		if pages != 2 {
-			t.Errorf("%d pages from an address", pages)
-		}
 	})
 }

@@ -56,7 +56,7 @@ func TestDefaults(t *testing.T) {
 	}
 	f := m.Functions[0]
 	// By default there is no shutdown hook path, and SIGKILL follows SIGTERM after 5 s.
-	if want := function.DefaultHealth(); !reflect.DeepEqual(f.Health, want) {
+	if want, _ := function.ReadHealth(nil); !reflect.DeepEqual(f.Health, want) {
 		t.Errorf("Health = %+v, want %+v", f.Health, want)
 	}
 	if want := (Shutdown{Timeout: 5 * time.Second}); f.Shutdown != want {
@@ -95,7 +95,7 @@ func TestReadHealthCheck(t *testing.T) {
 			t.Errorf("reading a function with %s failed: %v", healthYAML, err)
 			continue
 		}
-		defaults := function.DefaultHealth()
+		defaults, _ := function.ReadHealth(nil)
 		want.SuccessThreshold, want.Period = max(want.SuccessThreshold, 1), max(want.Period, defaults.Period)
 		want.Timeout = defaults.Timeout
 		want.StartupTimeout = defaults.StartupTimeout

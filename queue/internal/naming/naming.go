@@ -44,12 +44,6 @@ func HomeNamespaceCommand(record *wire.FunctionRecord, now time.Time) raftcmd.Se
 	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeMarkerTTL).UnixMilli()}
 }
 
-// WithDotSeparator rewrites a stored name such as "api@shop" in the usual form "api.shop". It returns any
-// other name unchanged.
-func WithDotSeparator(storedName string) string {
-	return strings.Replace(storedName, namespaceSeparator, ".", 1)
-}
-
 // workload identifies a Kubernetes workload. namespace is empty if it is not known.
 type workload struct{ name, namespace string }
 

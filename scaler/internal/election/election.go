@@ -82,9 +82,6 @@ func New(options Options) *Elector {
 	return &Elector{Options: options, heartbeatFoundLockFree: notify.NewSignal()}
 }
 
-// ErrResign is returned by a lead function to release the lock and stand for election again.
-var ErrResign = errors.New("the leader resigns")
-
 // Run takes part in elections until ctx is done, and calls lead for each term. The term's context is
 // cancelled when the lock may be lost, and lead must have stopped all side effects when it returns. On
 // shutdown Run releases the lock and closes the session.

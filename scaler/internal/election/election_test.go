@@ -263,7 +263,7 @@ func TestResignedLeaderDoesNotReacquireAtOnce(t *testing.T) {
 		a, lockNotice := startWithLockNotices(t, newFakeQueue(), "scaler-0", true)
 		synctest.Sleep(time.Second)
 		lockNotice.Send()
-		a.resign <- election.ErrResign
+		a.resign <- errors.New("the leader resigns")
 		synctest.Sleep(400 * time.Millisecond)
 		if a.isLeading() {
 			t.Error("it has taken the lock back at once")
@@ -392,7 +392,7 @@ func TestAResignedLeaderRunsAgain(t *testing.T) {
 		q := newFakeQueue()
 		a := startCandidate(t, q, "scaler-0", "1")
 		synctest.Sleep(time.Second)
-		a.resign <- election.ErrResign
+		a.resign <- errors.New("the leader resigns")
 		synctest.Sleep(time.Second)
 		if !a.isLeading() || len(a.termTokens) != 2 || a.termTokens[1] <= a.termTokens[0] {
 			t.Errorf("leading %v, terms %v: want a second term with a higher token", a.isLeading(), a.termTokens)

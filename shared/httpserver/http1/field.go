@@ -23,7 +23,7 @@ type headerParser struct {
 // not kept, because a Go map never shrinks.
 const maxReusedFields = 32
 
-// parse parses lineCount header lines, each ending in CRLF. It returns nil if ParseField rejects a line or
+// parse parses lineCount header lines, each ending in CRLF. It returns nil if cutField rejects a line or
 // accept rejects a field.
 func (p *headerParser) parse(lines string, lineCount int, accept func(name, value string) bool) http.Header {
 	if p.header == nil || len(p.header) > maxReusedFields {
@@ -87,13 +87,6 @@ func trimBlanks(s string) string {
 		s = s[:len(s)-1]
 	}
 	return s
-}
-
-// ParseField parses a line of the form `Name: value`, and returns the name in canonical form. The name may
-// contain only letters, digits and hyphens, and the value must satisfy IsPrintable.
-func ParseField(line string) (name, value string, ok bool) {
-	name, value, rest := cutField(line)
-	return name, value, name != "" && rest == ""
 }
 
 // The classes of the characters that a field name may contain.

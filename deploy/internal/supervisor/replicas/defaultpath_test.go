@@ -101,7 +101,7 @@ func TestDefaultPathDoesNotHideServer(t *testing.T) {
 	} {
 		fixture := newFixture(t, func(f *manifest.Function, o *Options) {
 			f.Guessed = true
-			f.Health = function.DefaultHealth()
+			f.Health = defaultHealth()
 			o.DiscoveryCache = LoadDiscoveryCache(filepath.Join(t.TempDir(), "cache"), o.Log)
 		})
 		w := fixture.fleet.workloads[fixture.functionName]

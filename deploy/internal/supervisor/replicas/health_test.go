@@ -13,6 +13,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
+func defaultHealth() function.Health {
+	health, _ := function.ReadHealth(nil)
+	return health
+}
+
 func TestHealthStateTransitions(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
@@ -109,7 +114,7 @@ func TestProbesOfMissingPathBackOff(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
 	h := &healthState{
-		check:                   function.DefaultHealth(),
+		check:                   defaultHealth(),
 		usesDefaultPath:         true,
 		defaultPathWorkedBefore: true,
 		notReadySince:           startedAt,
@@ -148,7 +153,7 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 		{"server is overloaded", true, false, 429, 0},
 	} {
 		h := &healthState{
-			check:                   function.DefaultHealth(),
+			check:                   defaultHealth(),
 			usesDefaultPath:         c.usesDefaultPath,
 			defaultPathWorkedBefore: c.pathWorkedBefore,
 			notReadySince:           startedAt,
@@ -189,7 +194,7 @@ func TestListenPollIntervalGrowsWithStartupTime(t *testing.T) {
 
 func TestSlowFirstResponseIsNotTakenForAnotherProtocol(t *testing.T) {
 	t.Parallel()
-	h := &healthState{check: function.DefaultHealth(), notReadySince: time.Unix(0, 0)}
+	h := &healthState{check: defaultHealth(), notReadySince: time.Unix(0, 0)}
 	for elapsed, wantsAdvice := range map[time.Duration]bool{10 * time.Second: false, h.check.StartupTimeout / 2: true} {
 		text := h.describeProblem(h.notReadySince.Add(elapsed), context.DeadlineExceeded)
 		if strings.Contains(text, "tcp: true") != wantsAdvice {

@@ -18,7 +18,6 @@ import (
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
-	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/probe"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -78,7 +77,7 @@ func TestDefaultHealthPathIsRequestedRarely(t *testing.T) {
 	t.Parallel()
 	startedAt := time.Unix(0, 0)
 	h := &healthState{
-		check:           function.DefaultHealth(),
+		check:           defaultHealth(),
 		usesDefaultPath: true,
 		notReadySince:   startedAt,
 		lastHTTPProbeAt: startedAt,

@@ -124,9 +124,6 @@ func (f *Function) DesiredReplicas() int {
 	return n
 }
 
-// HasContainer reports whether the container belongs to the function.
-func (f *Function) HasContainer(id string) bool { return f.containers[id] != nil }
-
 // IsEmpty reports whether no container is left.
 func (f *Function) IsEmpty() bool { return len(f.containers) == 0 }
 
