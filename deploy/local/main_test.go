@@ -302,7 +302,7 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 		Epoch:      5,
 		IfRevision: workload.Revision,
 	})
-	if err != nil || code != http.StatusOK || scaled.Wanted != 2 {
+	if err != nil || code != http.StatusOK || scaled.DesiredReplicas != 2 {
 		t.Fatalf("scaling = status %d, %+v, %v, want status 200 and 2 wanted replicas", code, scaled, err)
 	}
 	for _, c := range []struct {
@@ -325,7 +325,7 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 		{wire.LocalPathWake, wire.LocalWake{Function: "hello"}, http.StatusOK},
 	} {
 		if code, got, err := s.client().PostScaleRequest(ctx, c.path, c.request); err != nil || code != c.want ||
-			code == http.StatusConflict && (got.Wanted != 2 || got.Revision != scaled.Revision) {
+			code == http.StatusConflict && (got.DesiredReplicas != 2 || got.Revision != scaled.Revision) {
 			t.Errorf("%s %+v: %d %+v %v, want %d", c.path, c.request, code, got, err, c.want)
 		}
 	}

@@ -86,7 +86,6 @@ func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Contex
 	}
 	for _, f := range progress.Pending {
 		state := "is not ready yet"
-		// Wanted is the function's desired replica count.
 		if f.Wanted == 0 {
 			state = "is still at 0 replicas"
 		}

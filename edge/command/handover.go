@@ -27,7 +27,7 @@ func handOverServices(
 		fmt.Fprintf(out, "the queue did not record the request to hand the Services over: %v\n", err)
 	}
 	for slices.ContainsFunc(services, isPending) && notify.Sleep(ctx, handoverPollInterval) {
-		if facts, err := queue.Facts(ctx); err == nil {
+		if facts, err := queue.CoordinationState(ctx); err == nil {
 			request = override.FindHandover(facts.GetOverrides())
 		}
 		// A new leader's first table may lack the Services.

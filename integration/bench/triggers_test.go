@@ -236,11 +236,11 @@ func (f *fakeFunctionsProxy) writeWorkloads(w http.ResponseWriter, withTriggers 
 	encoder := json.NewEncoder(w)
 	for i := range triggeredFunctions {
 		workload := &wire.LocalWorkload{
-			Name:        fmt.Sprintf("crowd%d", i),
-			Namespace:   "default",
-			Annotations: annotations,
-			Wanted:      replicasPerFunction,
-			Revision:    1,
+			Name:            fmt.Sprintf("crowd%d", i),
+			Namespace:       "default",
+			Annotations:     annotations,
+			DesiredReplicas: replicasPerFunction,
+			Revision:        1,
 		}
 		for k := range replicasPerFunction {
 			n := i*replicasPerFunction + k

@@ -15,10 +15,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// newRecord returns a record with the given version. Its Wanted field, the desired replica count, is set to
-// seq so that a test can tell which version a table holds.
+// newRecord returns a record with the given version. Its DesiredReplicas is seq, so that a test can tell which version
+// a table holds.
 func newRecord(name string, epoch, seq uint64) *wire.FunctionRecord {
-	return &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: epoch, Seq: seq}, Wanted: int32(seq)}
+	return &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: epoch, Seq: seq}, DesiredReplicas: int32(seq)}
 }
 
 func newDeletionRecord(name string, epoch, seq uint64) *wire.FunctionRecord {
@@ -67,8 +67,8 @@ func TestTheHigherVersionWins(t *testing.T) {
 	if !ok {
 		t.Fatal("Get(a) found nothing, want the function")
 	}
-	if e.Record.Wanted != 1 {
-		t.Errorf("Wanted of a = %d, want 1", e.Record.Wanted)
+	if e.Record.DesiredReplicas != 1 {
+		t.Errorf("Wanted of a = %d, want 1", e.Record.DesiredReplicas)
 	}
 	if got, want := e.Spec.ReplicasAtStart, function.Default().ReplicasAtStart; got != want {
 		t.Errorf("ReplicasAtStart of a = %d, want the default, %d", got, want)

@@ -23,7 +23,7 @@ func (t *Table) IsHeldBack(e *Entry) bool {
 // IsStartingOrHeldBack reports whether it is normal that the named function is not ready.
 func (t *Table) IsStartingOrHeldBack(name string) bool {
 	e, ok := t.Get(name)
-	return ok && (t.IsHeldBack(e) || (e.Record.GetWanted() > 0 && !e.hasFailed()))
+	return ok && (t.IsHeldBack(e) || (e.Record.GetDesiredReplicas() > 0 && !e.hasFailed()))
 }
 
 func (e *Entry) waitsForPauseOrTurn() bool {

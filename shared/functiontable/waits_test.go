@@ -13,9 +13,9 @@ func TestOnlyAStartingDependencyHoldsCallsBack(t *testing.T) {
 		db   *wire.FunctionRecord
 		want bool
 	}{
-		"starting":             {&wire.FunctionRecord{Wanted: 1}, true},
+		"starting":             {&wire.FunctionRecord{DesiredReplicas: 1}, true},
 		"waiting for its turn": {&wire.FunctionRecord{GroupHolder: "other"}, true},
-		"crashing":             {&wire.FunctionRecord{Wanted: 1, LastFailedStart: &wire.FailedStart{}}, false},
+		"crashing":             {&wire.FunctionRecord{DesiredReplicas: 1, LastFailedStart: &wire.FailedStart{}}, false},
 		"not being started":    {&wire.FunctionRecord{}, false},
 	} {
 		functions := NewWithoutSpecs()

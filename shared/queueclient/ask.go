@@ -26,8 +26,8 @@ func (c *Client) ForwardOperatorRequest(ctx context.Context, r *wire.AskRequest)
 	return callLeaderAtMostOnce(ctx, c, "querying the queue", bulkOperationTimeout, call)
 }
 
-// SubmitStats sends a report of usage statistics to the queue's leader; HandIn is the name of that RPC. The
-// times in the report are milliseconds since origin.
+// SubmitStats sends a report of usage statistics to the queue's leader. The times in the report are milliseconds since
+// origin.
 func (c *Client) SubmitStats(ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.StatsReceipt], error) {
 		r.NowMs = time.Since(origin).Milliseconds()

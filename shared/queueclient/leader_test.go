@@ -331,7 +331,7 @@ func TestWrongTokenFailsImmediately(t *testing.T) {
 		if connect.CodeOf(err) != connect.CodeUnauthenticated {
 			t.Errorf("Do() with a wrong token = %v, want the code %v", err, connect.CodeUnauthenticated)
 		}
-		_, err = client.Facts(timeoutCtx(t, 5*time.Second))
+		_, err = client.CoordinationState(timeoutCtx(t, 5*time.Second))
 		if !errors.Is(err, ErrNotApplied) {
 			t.Fatalf("Facts() with a wrong token = %v, want ErrNotApplied", err)
 		}

@@ -11,8 +11,8 @@ import (
 // NameUsage returns what is stored under each function name.
 func (c *Client) NameUsage(ctx context.Context, names ...string) (map[string]*wire.NameUsage, error) {
 	response, err := callLeader(ctx, c, "reading what is stored under a name", 0,
-		func(ctx context.Context, n *node) (*connect.Response[wire.FactsResponse], error) {
-			return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true, UsageOf: names}))
+		func(ctx context.Context, n *node) (*connect.Response[wire.CoordinationState], error) {
+			return n.queue.Facts(ctx, connect.NewRequest(&wire.CoordinationRequest{OverridesOnly: true, UsageOf: names}))
 		})
 	return response.GetUsage(), err
 }

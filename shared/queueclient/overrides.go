@@ -9,35 +9,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Overrides reads from the queue's leader the scale overrides: replica counts, including pauses, that
-// operators have set by hand. It uses the Facts RPC, which returns the queue's coordination state (sessions,
-// locks, activity and overrides), and requests only the overrides.
-func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
+// Overrides reads from the queue's leader the scale overrides: replica counts, including pauses, that operators have
+// set by hand.
+func (c *Client) Overrides(ctx context.Context) (*wire.CoordinationState, error) {
 	return callLeader(ctx, c, "reading the overrides", 0, func(
 		ctx context.Context, n *node,
-	) (*connect.Response[wire.FactsResponse], error) {
-		return n.queue.Facts(ctx, connect.NewRequest(&wire.FactsRequest{OverridesOnly: true}))
+	) (*connect.Response[wire.CoordinationState], error) {
+		return n.queue.Facts(ctx, connect.NewRequest(&wire.CoordinationRequest{OverridesOnly: true}))
 	})
 }
 
 // StaleOverrides is like Overrides, but allows a stale read. It asks every reachable node and returns the
 // most recent response, so it works without a leader but may miss the latest changes.
-func (c *Client) StaleOverrides(ctx context.Context) (*wire.FactsResponse, error) {
+func (c *Client) StaleOverrides(ctx context.Context) (*wire.CoordinationState, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
 	defer cancel()
 	type result struct {
-		response *connect.Response[wire.FactsResponse]
+		response *connect.Response[wire.CoordinationState]
 		err      error
 	}
 	results := make(chan result, len(c.options.Endpoints))
 	for _, url := range c.options.Endpoints {
 		go func() {
 			response, err := c.node(url).queue.Facts(ctx,
-				connect.NewRequest(&wire.FactsRequest{OverridesOnly: true, AllowStale: true}))
+				connect.NewRequest(&wire.CoordinationRequest{OverridesOnly: true, AllowStale: true}))
 			results <- result{response, err}
 		}()
 	}
-	var newest *wire.FactsResponse
+	var newest *wire.CoordinationState
 	lastErr := ErrNotApplied
 	for range c.options.Endpoints {
 		r := <-results

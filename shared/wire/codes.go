@@ -50,5 +50,5 @@ func (r *FunctionRecord) IsComingUp() bool {
 			return false
 		}
 	}
-	return r.GetWanted() > 0
+	return r.GetDesiredReplicas() > 0
 }

@@ -92,9 +92,9 @@ type DataRequest struct {
 	ContentDisposition []byte                 `protobuf:"bytes,11,opt,name=content_disposition,json=contentDisposition,proto3" json:"content_disposition,omitempty"`
 	Body               []byte                 `protobuf:"bytes,12,opt,name=body,proto3" json:"body,omitempty"`
 	Upload             *DataUpload            `protobuf:"bytes,13,opt,name=upload,proto3" json:"upload,omitempty"` // for a file; replaces body
-	// trial makes the request a dry run that checks whether a file of upload.size bytes would be accepted. The response
+	// dry_run only checks whether a file of upload.size bytes would be accepted. The response
 	// is 204 or the rejection.
-	Trial           bool   `protobuf:"varint,14,opt,name=trial,proto3" json:"trial,omitempty"`
+	DryRun          bool   `protobuf:"varint,14,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	WaitMs          uint64 `protobuf:"varint,15,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	ContentEncoding []byte `protobuf:"bytes,16,opt,name=content_encoding,json=contentEncoding,proto3" json:"content_encoding,omitempty"` // for a file
 	unknownFields   protoimpl.UnknownFields
@@ -222,9 +222,9 @@ func (x *DataRequest) GetUpload() *DataUpload {
 	return nil
 }
 
-func (x *DataRequest) GetTrial() bool {
+func (x *DataRequest) GetDryRun() bool {
 	if x != nil {
-		return x.Trial
+		return x.DryRun
 	}
 	return false
 }
@@ -1124,7 +1124,7 @@ var File_data_proto protoreflect.FileDescriptor
 const file_data_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"data.proto\x12\vslimfaas.v1\x1a\task.proto\"\x88\x04\n" +
+	"data.proto\x12\vslimfaas.v1\x1a\task.proto\"\x8b\x04\n" +
 	"\vDataRequest\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12,\n" +
 	"\x05table\x18\x02 \x01(\x0e2\x16.slimfaas.v1.DataTableR\x05table\x12\x1c\n" +
@@ -1139,8 +1139,8 @@ const file_data_proto_rawDesc = "" +
 	" \x01(\fR\vcontentType\x12/\n" +
 	"\x13content_disposition\x18\v \x01(\fR\x12contentDisposition\x12\x12\n" +
 	"\x04body\x18\f \x01(\fR\x04body\x12/\n" +
-	"\x06upload\x18\r \x01(\v2\x17.slimfaas.v1.DataUploadR\x06upload\x12\x14\n" +
-	"\x05trial\x18\x0e \x01(\bR\x05trial\x12\x17\n" +
+	"\x06upload\x18\r \x01(\v2\x17.slimfaas.v1.DataUploadR\x06upload\x12\x17\n" +
+	"\adry_run\x18\x0e \x01(\bR\x06dryRun\x12\x17\n" +
 	"\await_ms\x18\x0f \x01(\x04R\x06waitMs\x12)\n" +
 	"\x10content_encoding\x18\x10 \x01(\fR\x0fcontentEncoding\"V\n" +
 	"\n" +

@@ -51,12 +51,26 @@ type LocalEvent struct {
 
 // LocalWorkload is the state of one function as the agent runs it.
 type LocalWorkload struct {
-	Name        string            `json:"name"`
-	Namespace   string            `json:"namespace"`
-	Annotations map[string]string `json:"annotations"`
-	Wanted      int               `json:"wanted"`   // the number of replicas last requested
-	Revision    uint64            `json:"revision"` // of the last change of Wanted; see LocalScale.IfRevision
-	Fixed       bool              `json:"fixed"`    // runs under a debugger, so its replica count is fixed at one
+	Name            string            `json:"name"`
+	Namespace       string            `json:"namespace"`
+	Annotations     map[string]string `json:"annotations"`
+	DesiredReplicas int               `json:"wanted"`   // the number of replicas last requested
+	Revision        uint64            `json:"revision"` // of the last change of DesiredReplicas; see LocalScale.IfRevision
+	WorkloadState
+	// Image tells operators what a container runs.
+	Image string `json:"image,omitempty"`
+	// ConfigID changes when the function is replaced, so that its earlier failures no longer apply.
+	ConfigID string `json:"configID,omitempty"`
+
+	Replicas []LocalReplica `json:"replicas"`
+}
+
+// WorkloadState is the part of a workload that reaches the scaler unchanged. The Kubernetes driver fills it in too.
+// The order of its fields is that of `slimfaas local status --json`.
+type WorkloadState struct {
+	// ExternallyManaged is set if the workload is never scaled, because something else, such as a debugger, owns its
+	// replica count.
+	ExternallyManaged bool `json:"fixed"`
 	// StoppedByUser is set if the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or the user starts it.
 	StoppedByUser bool `json:"stoppedByUser,omitempty"`
@@ -64,10 +78,10 @@ type LocalWorkload struct {
 	KeptStoppedUnixMs int64 `json:"keptStoppedUnixMs,omitempty"`
 	// RegularlyKilled names a container that had to be killed at the end of its last grace periods.
 	RegularlyKilled string `json:"regularlyKilled,omitempty"`
-	// Finished is set if the workload exited by itself and must not be restarted. It counts as ready for the
+	// RanToCompletion is set if the workload exited by itself and must not be restarted. It counts as ready for the
 	// workloads that depend on it.
-	Finished bool `json:"finished,omitempty"`
-	// StartsWhenCalled is set if the agent accepts a wake although the workload is Finished.
+	RanToCompletion bool `json:"finished,omitempty"`
+	// StartsWhenCalled is set if its own calls and wakes start the workload although it RanToCompletion.
 	StartsWhenCalled bool `json:"startsWhenCalled,omitempty"`
 	// ReadyFor names the dependents that need not wait for the workload although it is not ready, because its port is
 	// probably a wrong guess. "*" stands for all functions and jobs.
@@ -76,18 +90,18 @@ type LocalWorkload struct {
 	FailedFor []string `json:"failedFor,omitempty"`
 	// RememberedDependsOn lists the dependencies that only a replaced container of the workload has named.
 	RememberedDependsOn []string `json:"rememberedDependsOn,omitempty"`
-	// Unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
-	Unreachable string `json:"unreachable,omitempty"`
-	// MissingPath is a bind source without which it is not started. It is among Problems too, but any caller may see it.
+	// UnreachableReason says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
+	UnreachableReason string `json:"unreachable,omitempty"`
+	// MissingPath is a bind source without which it is not started. Unlike SetupErrors, any caller may see it.
 	MissingPath string `json:"missingPath,omitempty"`
-	// SharesAddress is set if its replicas use another container's address. See LocalReplica.SharedHost.
-	SharesAddress bool `json:"sharesAddress,omitempty"`
-	// NoScaleDown says why the agent refuses to lower the replica count.
-	NoScaleDown string `json:"noScaleDown,omitempty"`
-	// Busy describes work that keeps the function awake and that only the agent can see.
-	Busy string `json:"busy,omitempty"`
-	// NeededByDeployment says why a deployment or a sidecar needs the function to stay awake. Unlike Busy, it wakes no
-	// other function.
+	// SharesHostAddress is set if its replicas use the address of their host or of another container.
+	SharesHostAddress bool `json:"sharesAddress,omitempty"`
+	// NoScaleDownReason says why the driver refuses to lower the replica count.
+	NoScaleDownReason string `json:"noScaleDown,omitempty"`
+	// BusyReason describes work that keeps the function awake and that only the driver can see.
+	BusyReason string `json:"busy,omitempty"`
+	// NeededByDeployment says why a deployment or a sidecar needs the function to stay awake. Unlike BusyReason, it
+	// wakes no other function.
 	NeededByDeployment string `json:"neededByDeployment,omitempty"`
 	// HeldByDeployment says why an unfinished deployment keeps the function from starting, and what to run.
 	HeldByDeployment string `json:"heldByDeployment,omitempty"`
@@ -95,10 +109,10 @@ type LocalWorkload struct {
 	AmbiguousNames []LocalAmbiguousName `json:"ambiguousNames,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.
 	Restarting bool `json:"restarting,omitempty"`
-	// Problems lists why the workload cannot run as a function, and Warnings lists less serious issues. Each
-	// entry suggests a fix.
-	Problems []string `json:"problems,omitempty"`
-	Warnings []string `json:"warnings,omitempty"`
+	// SetupErrors lists why the workload cannot run as a function, and so is not scaled. DriverWarnings lists less
+	// serious issues. Each entry suggests a fix.
+	SetupErrors    []string `json:"problems,omitempty"`
+	DriverWarnings []string `json:"warnings,omitempty"`
 
 	// Project is the Compose project, if any.
 	Project string `json:"project,omitempty"`
@@ -117,21 +131,24 @@ type LocalWorkload struct {
 	RefusedHosts map[string]string `json:"refusedHosts,omitempty"`
 	RefusedPorts map[int]string    `json:"refusedPorts,omitempty"`
 
-	// Command (of a process, without secrets) and Image (of a container) tell operators what the replicas run.
+	// Command is the command line of a local process, without secrets.
 	Command string `json:"command,omitempty"`
-	Image   string `json:"image,omitempty"`
-	// ConfigID changes when the function is replaced, so that its earlier failures no longer apply.
-	ConfigID string `json:"configID,omitempty"`
-
-	Replicas []LocalReplica `json:"replicas"`
 }
 
-// LocalAmbiguousName is the agent's form of AmbiguousName.
+// KeptStoppedSince returns KeptStoppedUnixMs as a time, which is zero if the workload is not kept stopped.
+func (s *WorkloadState) KeptStoppedSince() time.Time {
+	if s.KeptStoppedUnixMs == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(s.KeptStoppedUnixMs)
+}
+
+// LocalAmbiguousName is a DNS name that several Compose projects use on one network.
 type LocalAmbiguousName struct {
 	Name     string   `json:"name"`
 	Network  string   `json:"network"`
 	Projects []string `json:"projects"`
-	Client   string   `json:"client,omitempty"`
+	Client   string   `json:"client,omitempty"` // a container of these projects that may look it up
 }
 
 // States of a LocalReplica.
@@ -166,23 +183,23 @@ type LocalReplica struct {
 	CrashCount int            `json:"crashCount,omitempty"`
 	// Failure is Detail without the announcement of a restart; see function.Condition.
 	Failure string `json:"failure,omitempty"`
-	// Health is the check that edges use to probe a starting replica. If it is nil, only the agent can
+	// ReadinessProbe is the check that edges use to probe a starting replica. If it is nil, only the agent can
 	// determine readiness.
-	Health *function.Health `json:"health,omitempty"`
-	// HealthPath repeats the path of Health, for scripts that read the older format of `status --json`.
+	ReadinessProbe *function.Health `json:"health,omitempty"`
+	// HealthPath repeats the path of ReadinessProbe, for scripts that read the older format of `status --json`.
 	HealthPath string `json:"healthPath,omitempty"`
 	// WasReady is set if the replica has been ready at some time.
 	WasReady bool `json:"wasReady,omitempty"`
-	// Unplaced is set if the replica cannot be created, like an unschedulable pod, so that requesting more
+	// Unschedulable is set if the replica cannot be created, like an unschedulable pod, so that requesting more
 	// replicas would not help. Detail has the reason.
-	Unplaced bool `json:"unplaced,omitempty"`
+	Unschedulable bool `json:"unplaced,omitempty"`
 	// StartedUnixMs is when its container last started. It is 0 if that is unknown.
 	StartedUnixMs int64 `json:"startedUnixMs,omitempty"`
 	// AwaitsDisconnect is set if the agent has decided by itself to stop the replica, and briefly delays the stop
 	// signal so that the edges can close its upgraded and TCP connections.
 	AwaitsDisconnect bool `json:"awaitsDisconnect,omitempty"`
-	// Leaving is set with AwaitsDisconnect if the function is being removed instead of restarted.
-	Leaving bool `json:"leaving,omitempty"`
+	// IsLeaving is set with AwaitsDisconnect if the function is being removed instead of restarted.
+	IsLeaving bool `json:"leaving,omitempty"`
 	// Addresses lists a container's IP addresses on all networks that it shares with SlimFaas, separated by spaces.
 	// It is empty for a process, which has no address of its own.
 	Addresses string `json:"addresses,omitempty"`
@@ -238,10 +255,10 @@ type LocalOperatorWake struct {
 // LocalScaled is the agent's response to a scale or wake request. With status 409, it holds the conflicting
 // state. The other routes use it as their error body, with only Error set.
 type LocalScaled struct {
-	// Wanted and Revision are the workload's requested replica count and the revision of its last change.
-	Wanted   int    `json:"wanted"`
-	Revision uint64 `json:"revision"`
-	Error    string `json:"error,omitempty"`
+	// DesiredReplicas and Revision are the workload's requested replica count and the revision of its last change.
+	DesiredReplicas int    `json:"wanted"`
+	Revision        uint64 `json:"revision"`
+	Error           string `json:"error,omitempty"`
 }
 
 // LocalStatus lists everything that the local supervisor runs.
@@ -258,6 +275,6 @@ type LocalStatus struct {
 // because a developer is waiting for the restart.
 const WatchDrainTimeout = 2 * time.Second
 
-// RemovalDrainTimeout replaces WatchDrainTimeout for a replica that is Leaving. Requests get the same time when the
+// RemovalDrainTimeout replaces WatchDrainTimeout for a replica that IsLeaving. Requests get the same time when the
 // whole local stack shuts down.
 const RemovalDrainTimeout = 8 * time.Second

@@ -3947,7 +3947,7 @@ type SlotShare struct {
 	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
 	Replica       string                 `protobuf:"bytes,2,opt,name=replica,proto3" json:"replica,omitempty"`
 	Instance      string                 `protobuf:"bytes,3,opt,name=instance,proto3" json:"instance,omitempty"`
-	Given         uint32                 `protobuf:"varint,4,opt,name=given,proto3" json:"given,omitempty"`
+	Granted       uint32                 `protobuf:"varint,4,opt,name=granted,proto3" json:"granted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4003,9 +4003,9 @@ func (x *SlotShare) GetInstance() string {
 	return ""
 }
 
-func (x *SlotShare) GetGiven() uint32 {
+func (x *SlotShare) GetGranted() uint32 {
 	if x != nil {
-		return x.Given
+		return x.Granted
 	}
 	return 0
 }
@@ -4234,9 +4234,9 @@ type Call struct {
 	// size is the size of the stored request in bytes. replica is the replica that currently has the call, if any.
 	Size    uint64 `protobuf:"varint,12,opt,name=size,proto3" json:"size,omitempty"`
 	Replica string `protobuf:"bytes,13,opt,name=replica,proto3" json:"replica,omitempty"`
-	// beginning holds the first bytes of the StoredRequest. It is set only in lists, while the request is kept.
+	// request_prefix holds the first bytes of the StoredRequest. It is set only in lists, while the request is kept.
 	// For the holder of a blocked ordering key, it has the method and path.
-	Beginning []byte `protobuf:"bytes,14,opt,name=beginning,proto3" json:"beginning,omitempty"`
+	RequestPrefix []byte `protobuf:"bytes,14,opt,name=request_prefix,json=requestPrefix,proto3" json:"request_prefix,omitempty"`
 	// The next two fields are set if the call delivers a stream message.
 	Stream          string `protobuf:"bytes,15,opt,name=stream,proto3" json:"stream,omitempty"`
 	StreamMessageId string `protobuf:"bytes,16,opt,name=stream_message_id,json=streamMessageId,proto3" json:"stream_message_id,omitempty"`
@@ -4373,9 +4373,9 @@ func (x *Call) GetReplica() string {
 	return ""
 }
 
-func (x *Call) GetBeginning() []byte {
+func (x *Call) GetRequestPrefix() []byte {
 	if x != nil {
-		return x.Beginning
+		return x.RequestPrefix
 	}
 	return nil
 }
@@ -4422,7 +4422,7 @@ func (x *Call) GetOrderingKey() string {
 	return ""
 }
 
-type FactsRequest struct {
+type CoordinationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// overrides_only leaves out sessions, locks and history.
 	OverridesOnly bool `protobuf:"varint,1,opt,name=overrides_only,json=overridesOnly,proto3" json:"overrides_only,omitempty"`
@@ -4434,20 +4434,20 @@ type FactsRequest struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *FactsRequest) Reset() {
-	*x = FactsRequest{}
+func (x *CoordinationRequest) Reset() {
+	*x = CoordinationRequest{}
 	mi := &file_slimfaas_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FactsRequest) String() string {
+func (x *CoordinationRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FactsRequest) ProtoMessage() {}
+func (*CoordinationRequest) ProtoMessage() {}
 
-func (x *FactsRequest) ProtoReflect() protoreflect.Message {
+func (x *CoordinationRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_slimfaas_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -4459,26 +4459,26 @@ func (x *FactsRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FactsRequest.ProtoReflect.Descriptor instead.
-func (*FactsRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use CoordinationRequest.ProtoReflect.Descriptor instead.
+func (*CoordinationRequest) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{46}
 }
 
-func (x *FactsRequest) GetOverridesOnly() bool {
+func (x *CoordinationRequest) GetOverridesOnly() bool {
 	if x != nil {
 		return x.OverridesOnly
 	}
 	return false
 }
 
-func (x *FactsRequest) GetAllowStale() bool {
+func (x *CoordinationRequest) GetAllowStale() bool {
 	if x != nil {
 		return x.AllowStale
 	}
 	return false
 }
 
-func (x *FactsRequest) GetUsageOf() []string {
+func (x *CoordinationRequest) GetUsageOf() []string {
 	if x != nil {
 		return x.UsageOf
 	}
@@ -4538,7 +4538,7 @@ func (x *NameUsage) GetInUse() bool {
 	return false
 }
 
-type FactsResponse struct {
+type CoordinationState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AppliedIndex  uint64                 `protobuf:"varint,1,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	NowUnixMs     int64                  `protobuf:"varint,2,opt,name=now_unix_ms,json=nowUnixMs,proto3" json:"now_unix_ms,omitempty"` // the leader's clock; compare the other absolute times only with this one
@@ -4551,20 +4551,20 @@ type FactsResponse struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *FactsResponse) Reset() {
-	*x = FactsResponse{}
+func (x *CoordinationState) Reset() {
+	*x = CoordinationState{}
 	mi := &file_slimfaas_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FactsResponse) String() string {
+func (x *CoordinationState) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FactsResponse) ProtoMessage() {}
+func (*CoordinationState) ProtoMessage() {}
 
-func (x *FactsResponse) ProtoReflect() protoreflect.Message {
+func (x *CoordinationState) ProtoReflect() protoreflect.Message {
 	mi := &file_slimfaas_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -4576,54 +4576,54 @@ func (x *FactsResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FactsResponse.ProtoReflect.Descriptor instead.
-func (*FactsResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use CoordinationState.ProtoReflect.Descriptor instead.
+func (*CoordinationState) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{48}
 }
 
-func (x *FactsResponse) GetAppliedIndex() uint64 {
+func (x *CoordinationState) GetAppliedIndex() uint64 {
 	if x != nil {
 		return x.AppliedIndex
 	}
 	return 0
 }
 
-func (x *FactsResponse) GetNowUnixMs() int64 {
+func (x *CoordinationState) GetNowUnixMs() int64 {
 	if x != nil {
 		return x.NowUnixMs
 	}
 	return 0
 }
 
-func (x *FactsResponse) GetSessions() []*Session {
+func (x *CoordinationState) GetSessions() []*Session {
 	if x != nil {
 		return x.Sessions
 	}
 	return nil
 }
 
-func (x *FactsResponse) GetLocks() []*Lock {
+func (x *CoordinationState) GetLocks() []*Lock {
 	if x != nil {
 		return x.Locks
 	}
 	return nil
 }
 
-func (x *FactsResponse) GetHistory() []*LastActivity {
+func (x *CoordinationState) GetHistory() []*LastActivity {
 	if x != nil {
 		return x.History
 	}
 	return nil
 }
 
-func (x *FactsResponse) GetOverrides() []*Override {
+func (x *CoordinationState) GetOverrides() []*Override {
 	if x != nil {
 		return x.Overrides
 	}
 	return nil
 }
 
-func (x *FactsResponse) GetUsage() map[string]*NameUsage {
+func (x *CoordinationState) GetUsage() map[string]*NameUsage {
 	if x != nil {
 		return x.Usage
 	}
@@ -4906,7 +4906,7 @@ func (x *Override) GetUntilUnixMs() int64 {
 
 type DemandRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	WithTrouble   bool                   `protobuf:"varint,1,opt,name=with_trouble,json=withTrouble,proto3" json:"with_trouble,omitempty"` // also fill in the health data: oldest_ms, dead, members and late_schedules
+	WithHealth    bool                   `protobuf:"varint,1,opt,name=with_health,json=withHealth,proto3" json:"with_health,omitempty"` // also fill in the health data: oldest_ms, dead, members and late_schedules
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4941,9 +4941,9 @@ func (*DemandRequest) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{53}
 }
 
-func (x *DemandRequest) GetWithTrouble() bool {
+func (x *DemandRequest) GetWithHealth() bool {
 	if x != nil {
-		return x.WithTrouble
+		return x.WithHealth
 	}
 	return false
 }
@@ -6891,25 +6891,25 @@ func (x *Version) GetSeq() uint64 {
 }
 
 type FunctionRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Version       *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	Deleted       bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	Specification []byte                 `protobuf:"bytes,4,opt,name=specification,proto3" json:"specification,omitempty"` // JSON of function.Specification
-	Wanted        int32                  `protobuf:"varint,5,opt,name=wanted,proto3" json:"wanted,omitempty"`              // replicas asked of the orchestrator
-	Replicas      []*Replica             `protobuf:"bytes,6,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Name            string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version         *Version               `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	Deleted         bool                   `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Specification   []byte                 `protobuf:"bytes,4,opt,name=specification,proto3" json:"specification,omitempty"`                             // JSON of function.Specification
+	DesiredReplicas int32                  `protobuf:"varint,5,opt,name=desired_replicas,json=desiredReplicas,proto3" json:"desired_replicas,omitempty"` // replicas asked of the orchestrator
+	Replicas        []*Replica             `protobuf:"bytes,6,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Configuration errors, each with its key and expected value; any of them disables the function.
 	Problems  []string `protobuf:"bytes,7,rep,name=problems,proto3" json:"problems,omitempty"`
 	Kind      string   `protobuf:"bytes,8,opt,name=kind,proto3" json:"kind,omitempty"` // Deployment, StatefulSet (what /status-function shows as PodType)
 	Namespace string   `protobuf:"bytes,9,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Reason    string   `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"` // explains wanted to users
+	Reason    string   `protobuf:"bytes,10,opt,name=reason,proto3" json:"reason,omitempty"` // explains desired_replicas to users
 	// If set, replicas in other namespaces also count as internal callers, and the function receives their events.
 	TrustsOtherNamespaces bool `protobuf:"varint,11,opt,name=trusts_other_namespaces,json=trustsOtherNamespaces,proto3" json:"trusts_other_namespaces,omitempty"`
 	// obstacles explains to users why no replica accepts calls, with a suggested fix each. It covers what prevents a
 	// replica from being created, and what edges report about replicas that the orchestrator considers ready.
 	Obstacles []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
-	// unreachable says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
-	Unreachable string `protobuf:"bytes,120,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// unreachable_reason says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
+	UnreachableReason string `protobuf:"bytes,120,opt,name=unreachable_reason,json=unreachableReason,proto3" json:"unreachable_reason,omitempty"`
 	// missing_path is a bind source without which the function is not started. It is among its problems too, but any
 	// caller may see it.
 	MissingPath string `protobuf:"bytes,122,opt,name=missing_path,json=missingPath,proto3" json:"missing_path,omitempty"`
@@ -6918,12 +6918,12 @@ type FunctionRecord struct {
 	// awaited lists the dependencies that are not ready. Calls wait for them regardless of the function's own replicas,
 	// but events do not. It also lists the followers that calls wait for, even while the function sleeps.
 	Awaited []string `protobuf:"bytes,13,rep,name=awaited,proto3" json:"awaited,omitempty"`
-	// idle is set if the only reason for wanted is that the function was active within its idle timeout.
+	// idle is set if the only reason for desired_replicas is that the function was active within its idle timeout.
 	Idle bool `protobuf:"varint,14,opt,name=idle,proto3" json:"idle,omitempty"`
 	// own_namespace is the namespace in which SlimFaas runs.
 	OwnNamespace string `protobuf:"bytes,20,opt,name=own_namespace,json=ownNamespace,proto3" json:"own_namespace,omitempty"`
-	// no_scale_down explains why SlimFaas never lowers the function's replicas. It is empty if SlimFaas may do so.
-	NoScaleDown string `protobuf:"bytes,21,opt,name=no_scale_down,json=noScaleDown,proto3" json:"no_scale_down,omitempty"`
+	// no_scale_down_reason explains why SlimFaas never lowers the function's replicas. It is empty if SlimFaas may do so.
+	NoScaleDownReason string `protobuf:"bytes,21,opt,name=no_scale_down_reason,json=noScaleDownReason,proto3" json:"no_scale_down_reason,omitempty"`
 	// paused_by names the paused function that prevents calls: this one, or a dependency without which it cannot start.
 	PausedBy string `protobuf:"bytes,30,opt,name=paused_by,json=pausedBy,proto3" json:"paused_by,omitempty"`
 	// keep_awake is set while an operator keeps every function awake.
@@ -7053,9 +7053,9 @@ func (x *FunctionRecord) GetSpecification() []byte {
 	return nil
 }
 
-func (x *FunctionRecord) GetWanted() int32 {
+func (x *FunctionRecord) GetDesiredReplicas() int32 {
 	if x != nil {
-		return x.Wanted
+		return x.DesiredReplicas
 	}
 	return 0
 }
@@ -7109,9 +7109,9 @@ func (x *FunctionRecord) GetObstacles() []string {
 	return nil
 }
 
-func (x *FunctionRecord) GetUnreachable() string {
+func (x *FunctionRecord) GetUnreachableReason() string {
 	if x != nil {
-		return x.Unreachable
+		return x.UnreachableReason
 	}
 	return ""
 }
@@ -7151,9 +7151,9 @@ func (x *FunctionRecord) GetOwnNamespace() string {
 	return ""
 }
 
-func (x *FunctionRecord) GetNoScaleDown() string {
+func (x *FunctionRecord) GetNoScaleDownReason() string {
 	if x != nil {
-		return x.NoScaleDown
+		return x.NoScaleDownReason
 	}
 	return ""
 }
@@ -8627,7 +8627,7 @@ func (x *PullResponse) GetRecords() []*FunctionRecord {
 	return nil
 }
 
-// Wake asks the scalers to start functions. The edge repeats it until the table shows wanted ≥ 1.
+// Wake asks the scalers to start functions. The edge repeats it until the table shows desired_replicas ≥ 1.
 type Wake struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Functions []string               `protobuf:"bytes,1,rep,name=functions,proto3" json:"functions,omitempty"`
@@ -9049,15 +9049,15 @@ func (x *PortError) GetAgeMs() uint64 {
 }
 
 type FunctionLoad struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Function     string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	InFlight     uint32                 `protobuf:"varint,2,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"` // sync calls
-	Streams      uint32                 `protobuf:"varint,3,opt,name=streams,proto3" json:"streams,omitempty"`                   // of those, with response headers sent and still open, and upgraded connections
-	Parked       uint32                 `protobuf:"varint,4,opt,name=parked,proto3" json:"parked,omitempty"`
-	Deliveries   uint32                 `protobuf:"varint,5,opt,name=deliveries,proto3" json:"deliveries,omitempty"`                         // async attempts and event calls in progress
-	ActiveBefore bool                   `protobuf:"varint,6,opt,name=active_before,json=activeBefore,proto3" json:"active_before,omitempty"` // age_ms is valid
-	AgeMs        uint64                 `protobuf:"varint,7,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`                      // since the last call of any kind finished
-	Draining     []*DrainReport         `protobuf:"bytes,8,rep,name=draining,proto3" json:"draining,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	InFlight      uint32                 `protobuf:"varint,2,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"` // sync calls
+	Streams       uint32                 `protobuf:"varint,3,opt,name=streams,proto3" json:"streams,omitempty"`                   // of those, with response headers sent and still open, and upgraded connections
+	Parked        uint32                 `protobuf:"varint,4,opt,name=parked,proto3" json:"parked,omitempty"`
+	Deliveries    uint32                 `protobuf:"varint,5,opt,name=deliveries,proto3" json:"deliveries,omitempty"`                              // async attempts and event calls in progress
+	HasBeenActive bool                   `protobuf:"varint,6,opt,name=has_been_active,json=hasBeenActive,proto3" json:"has_been_active,omitempty"` // age_ms is valid
+	AgeMs         uint64                 `protobuf:"varint,7,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`                           // since the last call of any kind finished
+	Draining      []*DrainReport         `protobuf:"bytes,8,rep,name=draining,proto3" json:"draining,omitempty"`
 	// refusing names the ready replicas that have refused every connection for a second, including the latest one.
 	Refusing []string `protobuf:"bytes,9,rep,name=refusing,proto3" json:"refusing,omitempty"`
 	// The next three fields are counters since the edge started. A reader subtracts two readings of one incarnation, so a
@@ -9158,9 +9158,9 @@ func (x *FunctionLoad) GetDeliveries() uint32 {
 	return 0
 }
 
-func (x *FunctionLoad) GetActiveBefore() bool {
+func (x *FunctionLoad) GetHasBeenActive() bool {
 	if x != nil {
-		return x.ActiveBefore
+		return x.HasBeenActive
 	}
 	return false
 }
@@ -10089,20 +10089,20 @@ type DemandReport struct {
 	Part      uint32                 `protobuf:"varint,5,opt,name=part,proto3" json:"part,omitempty"`
 	Parts     uint32                 `protobuf:"varint,6,opt,name=parts,proto3" json:"parts,omitempty"`
 	Functions []*FunctionDemand      `protobuf:"bytes,7,rep,name=functions,proto3" json:"functions,omitempty"`
-	// The next two fields are set only in responses to with_trouble requests.
+	// The next two fields are set only in responses to with_health requests.
 	Members            []*Member        `protobuf:"bytes,8,rep,name=members,proto3" json:"members,omitempty"`
 	LateSchedules      []*LateSchedule  `protobuf:"bytes,9,rep,name=late_schedules,json=lateSchedules,proto3" json:"late_schedules,omitempty"`                 // the failing schedules of jobs, for edges that do not read schedules
 	FullDataStore      *FullDataStore   `protobuf:"bytes,10,opt,name=full_data_store,json=fullDataStore,proto3" json:"full_data_store,omitempty"`              // absent: the store has capacity
 	Unwatched          []string         `protobuf:"bytes,11,rep,name=unwatched,proto3" json:"unwatched,omitempty"`                                             // functions whose calls wait because their namespace is not watched or not known
-	StreamProblems     []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"`             // at most 1,000; only with with_trouble
-	UnreadStreams      []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`                // at most 10; only with with_trouble
-	RemovedJobs        []string         `protobuf:"bytes,89,rep,name=removed_jobs,json=removedJobs,proto3" json:"removed_jobs,omitempty"`                      // those that still have schedules; at most 1,000; only with with_trouble
-	LeftoverNamespaces []string         `protobuf:"bytes,60,rep,name=leftover_namespaces,json=leftoverNamespaces,proto3" json:"leftover_namespaces,omitempty"` // with stored state, but no function or job; only with with_trouble
-	Schedules          *ScheduleReport  `protobuf:"bytes,100,opt,name=schedules,proto3" json:"schedules,omitempty"`                                            // only with with_trouble
-	Limits             []*LimitReport   `protobuf:"bytes,110,rep,name=limits,proto3" json:"limits,omitempty"`                                                  // at most 1,000; only with with_trouble
+	StreamProblems     []*StreamProblem `protobuf:"bytes,20,rep,name=stream_problems,json=streamProblems,proto3" json:"stream_problems,omitempty"`             // at most 1,000; only with with_health
+	UnreadStreams      []*UnreadStream  `protobuf:"bytes,75,rep,name=unread_streams,json=unreadStreams,proto3" json:"unread_streams,omitempty"`                // at most 10; only with with_health
+	RemovedJobs        []string         `protobuf:"bytes,89,rep,name=removed_jobs,json=removedJobs,proto3" json:"removed_jobs,omitempty"`                      // those that still have schedules; at most 1,000; only with with_health
+	LeftoverNamespaces []string         `protobuf:"bytes,60,rep,name=leftover_namespaces,json=leftoverNamespaces,proto3" json:"leftover_namespaces,omitempty"` // with stored state, but no function or job; only with with_health
+	Schedules          *ScheduleReport  `protobuf:"bytes,100,opt,name=schedules,proto3" json:"schedules,omitempty"`                                            // only with with_health
+	Limits             []*LimitReport   `protobuf:"bytes,110,rep,name=limits,proto3" json:"limits,omitempty"`                                                  // at most 1,000; only with with_health
 	// has_leading_scaler is set if a leading scaler has just called this node. It is absent on the bus.
 	HasLeadingScaler bool `protobuf:"varint,111,opt,name=has_leading_scaler,json=hasLeadingScaler,proto3" json:"has_leading_scaler,omitempty"`
-	// The next two have at most 10 entries each, and are set only with with_trouble.
+	// The next two have at most 10 entries each, and are set only with with_health.
 	SharedStreams  []*NameInNamespaces `protobuf:"bytes,120,rep,name=shared_streams,json=sharedStreams,proto3" json:"shared_streams,omitempty"`    // streams that several environments use
 	AmbiguousNames []*NameInNamespaces `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"` // short names for which outside callers get 409
 	unknownFields  protoimpl.UnknownFields
@@ -10804,11 +10804,11 @@ type FunctionDemand struct {
 	HasNextTry  bool                   `protobuf:"varint,6,opt,name=has_next_try,json=hasNextTry,proto3" json:"has_next_try,omitempty"`
 	NextTryInMs uint64                 `protobuf:"varint,7,opt,name=next_try_in_ms,json=nextTryInMs,proto3" json:"next_try_in_ms,omitempty"` // until the earliest waiting call is due; 0 if it is due now
 	OldestMs    uint64                 `protobuf:"varint,8,opt,name=oldest_ms,json=oldestMs,proto3" json:"oldest_ms,omitempty"`              // how long the oldest due call has waited; 0 if none is due
-	Dead        uint64                 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`                                      // the number of stored dead letters; only with with_trouble
+	Dead        uint64                 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`                                      // the number of stored dead letters; only with with_health
 	// The concurrency allowed to a function that reports being busy; 0 if it is not throttled.
-	AtOnce     uint32 `protobuf:"varint,10,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
-	BusyStatus uint32 `protobuf:"varint,11,opt,name=busy_status,json=busyStatus,proto3" json:"busy_status,omitempty"` // with at_once: the status by which it last reported being busy
-	BusyAgoMs  uint64 `protobuf:"varint,12,opt,name=busy_ago_ms,json=busyAgoMs,proto3" json:"busy_ago_ms,omitempty"`  // how long ago that was
+	ThrottledLimit uint32 `protobuf:"varint,10,opt,name=throttled_limit,json=throttledLimit,proto3" json:"throttled_limit,omitempty"`
+	BusyStatus     uint32 `protobuf:"varint,11,opt,name=busy_status,json=busyStatus,proto3" json:"busy_status,omitempty"` // with throttled_limit: the status by which it last reported being busy
+	BusyAgoMs      uint64 `protobuf:"varint,12,opt,name=busy_ago_ms,json=busyAgoMs,proto3" json:"busy_ago_ms,omitempty"`  // how long ago that was
 	// working_replicas names the replicas that have running or awaiting calls. If it is truncated, those that are not
 	// ready come first.
 	WorkingReplicas []string `protobuf:"bytes,30,rep,name=working_replicas,json=workingReplicas,proto3" json:"working_replicas,omitempty"`
@@ -10820,7 +10820,7 @@ type FunctionDemand struct {
 	Blocked       uint64        `protobuf:"varint,41,opt,name=blocked,proto3" json:"blocked,omitempty"`
 	RateLimited   uint64        `protobuf:"varint,42,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
 	RateLimit     string        `protobuf:"bytes,43,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`       // the limit that the leader applies, if any
-	BlockedKeys   []*BlockedKey `protobuf:"bytes,44,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"` // the few that matter most; only with with_trouble
+	BlockedKeys   []*BlockedKey `protobuf:"bytes,44,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"` // the few that matter most; only with with_health
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10918,9 +10918,9 @@ func (x *FunctionDemand) GetDead() uint64 {
 	return 0
 }
 
-func (x *FunctionDemand) GetAtOnce() uint32 {
+func (x *FunctionDemand) GetThrottledLimit() uint32 {
 	if x != nil {
-		return x.AtOnce
+		return x.ThrottledLimit
 	}
 	return 0
 }
@@ -11126,28 +11126,28 @@ func (x *Stall) GetAttemptTimeoutMs() uint64 {
 	return 0
 }
 
-// FactsChanged announces that overrides have changed. If it is lost, the next poll finds the change.
-type FactsChanged struct {
+// CoordinationChanged announces that overrides have changed. If it is lost, the next poll finds the change.
+type CoordinationChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *FactsChanged) Reset() {
-	*x = FactsChanged{}
+func (x *CoordinationChanged) Reset() {
+	*x = CoordinationChanged{}
 	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *FactsChanged) String() string {
+func (x *CoordinationChanged) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*FactsChanged) ProtoMessage() {}
+func (*CoordinationChanged) ProtoMessage() {}
 
-func (x *FactsChanged) ProtoReflect() protoreflect.Message {
+func (x *CoordinationChanged) ProtoReflect() protoreflect.Message {
 	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -11159,12 +11159,12 @@ func (x *FactsChanged) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use FactsChanged.ProtoReflect.Descriptor instead.
-func (*FactsChanged) Descriptor() ([]byte, []int) {
+// Deprecated: Use CoordinationChanged.ProtoReflect.Descriptor instead.
+func (*CoordinationChanged) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
-func (x *FactsChanged) GetIndex() uint64 {
+func (x *CoordinationChanged) GetIndex() uint64 {
 	if x != nil {
 		return x.Index
 	}
@@ -11539,11 +11539,11 @@ func (x *EdgeHello) GetEventCalls() uint64 {
 
 // EventShare gives a share of an event's calls to a helping edge, in two steps. The first message carries the
 // share. After the helper has acknowledged it, a second one with only id and begin starts the calls. If that does not
-// arrive in time, the helper calls nothing. taker is the edge that received the event from its publisher.
+// arrive in time, the helper calls nothing. origin is the edge that received the event from its publisher.
 type EventShare struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of this share: 16 random bytes, used once
-	Taker         string                 `protobuf:"bytes,2,opt,name=taker,proto3" json:"taker,omitempty"`
+	Origin        string                 `protobuf:"bytes,2,opt,name=origin,proto3" json:"origin,omitempty"`
 	Event         string                 `protobuf:"bytes,3,opt,name=event,proto3" json:"event,omitempty"`
 	Request       *StoredRequest         `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`
 	Targets       []*EventTarget         `protobuf:"bytes,5,rep,name=targets,proto3" json:"targets,omitempty"`
@@ -11589,9 +11589,9 @@ func (x *EventShare) GetId() []byte {
 	return nil
 }
 
-func (x *EventShare) GetTaker() string {
+func (x *EventShare) GetOrigin() string {
 	if x != nil {
-		return x.Taker
+		return x.Origin
 	}
 	return ""
 }
@@ -11624,7 +11624,7 @@ func (x *EventShare) GetBegin() bool {
 	return false
 }
 
-// EventTarget lists replicas of one function. Each gets one attempt of timeout_ms. The taker makes the retries.
+// EventTarget lists replicas of one function. Each gets one attempt of timeout_ms. The origin makes the retries.
 type EventTarget struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Function           string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
@@ -11701,9 +11701,9 @@ func (x *EventTarget) GetWithoutCredentials() bool {
 	return false
 }
 
-// EventShareReply is sent from the helper to the taker's inbox. The first reply has no results, and acknowledges or
+// EventShareReply is sent from the helper to the origin's inbox. The first reply has no results, and acknowledges or
 // refuses the share. Later ones carry results soon after they arrive, and are sent at least every 500 ms even if empty. A
-// result with zero tries means that the replica was not called, and the taker calls it itself.
+// result with zero tries means that the replica was not called, and the origin calls it itself.
 type EventShareReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Edge          string                 `protobuf:"bytes,1,opt,name=edge,proto3" json:"edge,omitempty"`
@@ -12104,12 +12104,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06wanted\x18\x04 \x01(\rR\x06wanted\"U\n" +
 	"\tSlotOrder\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12.\n" +
-	"\x06shares\x18\x02 \x03(\v2\x16.slimfaas.v1.SlotShareR\x06shares\"s\n" +
+	"\x06shares\x18\x02 \x03(\v2\x16.slimfaas.v1.SlotShareR\x06shares\"w\n" +
 	"\tSlotShare\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\tR\areplica\x12\x1a\n" +
-	"\binstance\x18\x03 \x01(\tR\binstance\x12\x14\n" +
-	"\x05given\x18\x04 \x01(\rR\x05given\"\\\n" +
+	"\binstance\x18\x03 \x01(\tR\binstance\x12\x18\n" +
+	"\agranted\x18\x04 \x01(\rR\agranted\"\\\n" +
 	"\x0eGetCallRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\x04R\x06waitMs\x12!\n" +
@@ -12121,7 +12121,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\"R\n" +
 	"\x11GetResultResponse\x12%\n" +
 	"\x04call\x18\x01 \x01(\v2\x11.slimfaas.v1.CallR\x04call\x12\x16\n" +
-	"\x06answer\x18\x02 \x01(\fR\x06answer\"\x8f\x05\n" +
+	"\x06answer\x18\x02 \x01(\fR\x06answer\"\x98\x05\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12,\n" +
@@ -12138,8 +12138,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\v \x01(\tR\tlastError\x12\x12\n" +
 	"\x04size\x18\f \x01(\x04R\x04size\x12\x18\n" +
-	"\areplica\x18\r \x01(\tR\areplica\x12\x1c\n" +
-	"\tbeginning\x18\x0e \x01(\fR\tbeginning\x12\x16\n" +
+	"\areplica\x18\r \x01(\tR\areplica\x12%\n" +
+	"\x0erequest_prefix\x18\x0e \x01(\fR\rrequestPrefix\x12\x16\n" +
 	"\x06stream\x18\x0f \x01(\tR\x06stream\x12*\n" +
 	"\x11stream_message_id\x18\x10 \x01(\tR\x0fstreamMessageId\x12\x1e\n" +
 	"\n" +
@@ -12148,23 +12148,23 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\rlast_response\x18\x1e \x01(\tR\flastResponse\x12\x1d\n" +
 	"\n" +
 	"blocked_by\x18\x1f \x01(\fR\tblockedBy\x12!\n" +
-	"\fordering_key\x18  \x01(\tR\vorderingKey\"q\n" +
-	"\fFactsRequest\x12%\n" +
+	"\fordering_key\x18  \x01(\tR\vorderingKey\"x\n" +
+	"\x13CoordinationRequest\x12%\n" +
 	"\x0eoverrides_only\x18\x01 \x01(\bR\roverridesOnly\x12\x1f\n" +
 	"\vallow_stale\x18\x02 \x01(\bR\n" +
 	"allowStale\x12\x19\n" +
 	"\busage_of\x18\x03 \x03(\tR\ausageOf\"?\n" +
 	"\tNameUsage\x12\x1b\n" +
 	"\thas_calls\x18\x01 \x01(\bR\bhasCalls\x12\x15\n" +
-	"\x06in_use\x18\x02 \x01(\bR\x05inUse\"\xa8\x03\n" +
-	"\rFactsResponse\x12#\n" +
+	"\x06in_use\x18\x02 \x01(\bR\x05inUse\"\xb0\x03\n" +
+	"\x11CoordinationState\x12#\n" +
 	"\rapplied_index\x18\x01 \x01(\x04R\fappliedIndex\x12\x1e\n" +
 	"\vnow_unix_ms\x18\x02 \x01(\x03R\tnowUnixMs\x120\n" +
 	"\bsessions\x18\x03 \x03(\v2\x14.slimfaas.v1.SessionR\bsessions\x12'\n" +
 	"\x05locks\x18\x04 \x03(\v2\x11.slimfaas.v1.LockR\x05locks\x123\n" +
 	"\ahistory\x18\x05 \x03(\v2\x19.slimfaas.v1.LastActivityR\ahistory\x123\n" +
-	"\toverrides\x18\x06 \x03(\v2\x15.slimfaas.v1.OverrideR\toverrides\x12;\n" +
-	"\x05usage\x18\a \x03(\v2%.slimfaas.v1.FactsResponse.UsageEntryR\x05usage\x1aP\n" +
+	"\toverrides\x18\x06 \x03(\v2\x15.slimfaas.v1.OverrideR\toverrides\x12?\n" +
+	"\x05usage\x18\a \x03(\v2).slimfaas.v1.CoordinationState.UsageEntryR\x05usage\x1aP\n" +
 	"\n" +
 	"UsageEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
@@ -12189,9 +12189,10 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\bOverride\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\x05R\breplicas\x12\"\n" +
-	"\runtil_unix_ms\x18\x03 \x01(\x03R\vuntilUnixMs\"2\n" +
-	"\rDemandRequest\x12!\n" +
-	"\fwith_trouble\x18\x01 \x01(\bR\vwithTrouble\"1\n" +
+	"\runtil_unix_ms\x18\x03 \x01(\x03R\vuntilUnixMs\"0\n" +
+	"\rDemandRequest\x12\x1f\n" +
+	"\vwith_health\x18\x01 \x01(\bR\n" +
+	"withHealth\"1\n" +
 	"\x0eClusterRequest\x12\x1f\n" +
 	"\vwith_status\x18\x01 \x01(\bR\n" +
 	"withStatus\"\xbf\x02\n" +
@@ -12348,13 +12349,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xfd\x0e\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xaa\x0f\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
 	"\adeleted\x18\x03 \x01(\bR\adeleted\x12$\n" +
-	"\rspecification\x18\x04 \x01(\fR\rspecification\x12\x16\n" +
-	"\x06wanted\x18\x05 \x01(\x05R\x06wanted\x120\n" +
+	"\rspecification\x18\x04 \x01(\fR\rspecification\x12)\n" +
+	"\x10desired_replicas\x18\x05 \x01(\x05R\x0fdesiredReplicas\x120\n" +
 	"\breplicas\x18\x06 \x03(\v2\x14.slimfaas.v1.ReplicaR\breplicas\x12\x1a\n" +
 	"\bproblems\x18\a \x03(\tR\bproblems\x12\x12\n" +
 	"\x04kind\x18\b \x01(\tR\x04kind\x12\x1c\n" +
@@ -12362,14 +12363,14 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06reason\x18\n" +
 	" \x01(\tR\x06reason\x126\n" +
 	"\x17trusts_other_namespaces\x18\v \x01(\bR\x15trustsOtherNamespaces\x12\x1c\n" +
-	"\tobstacles\x18\f \x03(\tR\tobstacles\x12 \n" +
-	"\vunreachable\x18x \x01(\tR\vunreachable\x12!\n" +
+	"\tobstacles\x18\f \x03(\tR\tobstacles\x12-\n" +
+	"\x12unreachable_reason\x18x \x01(\tR\x11unreachableReason\x12!\n" +
 	"\fmissing_path\x18z \x01(\tR\vmissingPath\x12C\n" +
 	"\x0fambiguous_names\x18y \x03(\v2\x1a.slimfaas.v1.AmbiguousNameR\x0eambiguousNames\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +
 	"\x04idle\x18\x0e \x01(\bR\x04idle\x12#\n" +
-	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\x12\"\n" +
-	"\rno_scale_down\x18\x15 \x01(\tR\vnoScaleDown\x12\x1b\n" +
+	"\rown_namespace\x18\x14 \x01(\tR\fownNamespace\x12/\n" +
+	"\x14no_scale_down_reason\x18\x15 \x01(\tR\x11noScaleDownReason\x12\x1b\n" +
 	"\tpaused_by\x18\x1e \x01(\tR\bpausedBy\x125\n" +
 	"\n" +
 	"keep_awake\x18\x1f \x01(\x0e2\x16.slimfaas.v1.KeepAwakeR\tkeepAwake\x12#\n" +
@@ -12546,7 +12547,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\tPortError\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x15\n" +
-	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\xfe\x05\n" +
+	"\x06age_ms\x18\x03 \x01(\x04R\x05ageMs\"\x81\x06\n" +
 	"\fFunctionLoad\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1b\n" +
 	"\tin_flight\x18\x02 \x01(\rR\binFlight\x12\x18\n" +
@@ -12554,8 +12555,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06parked\x18\x04 \x01(\rR\x06parked\x12\x1e\n" +
 	"\n" +
 	"deliveries\x18\x05 \x01(\rR\n" +
-	"deliveries\x12#\n" +
-	"\ractive_before\x18\x06 \x01(\bR\factiveBefore\x12\x15\n" +
+	"deliveries\x12&\n" +
+	"\x0fhas_been_active\x18\x06 \x01(\bR\rhasBeenActive\x12\x15\n" +
 	"\x06age_ms\x18\a \x01(\x04R\x05ageMs\x124\n" +
 	"\bdraining\x18\b \x03(\v2\x18.slimfaas.v1.DrainReportR\bdraining\x12\x1a\n" +
 	"\brefusing\x18\t \x03(\tR\brefusing\x12\x1c\n" +
@@ -12709,7 +12710,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"overdue_ms\x18\x03 \x01(\x04R\toverdueMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"\xf1\x04\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\x81\x05\n" +
 	"\x0eFunctionDemand\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x18\n" +
@@ -12720,9 +12721,9 @@ const file_slimfaas_proto_rawDesc = "" +
 	"hasNextTry\x12#\n" +
 	"\x0enext_try_in_ms\x18\a \x01(\x04R\vnextTryInMs\x12\x1b\n" +
 	"\toldest_ms\x18\b \x01(\x04R\boldestMs\x12\x12\n" +
-	"\x04dead\x18\t \x01(\x04R\x04dead\x12\x17\n" +
-	"\aat_once\x18\n" +
-	" \x01(\rR\x06atOnce\x12\x1f\n" +
+	"\x04dead\x18\t \x01(\x04R\x04dead\x12'\n" +
+	"\x0fthrottled_limit\x18\n" +
+	" \x01(\rR\x0ethrottledLimit\x12\x1f\n" +
 	"\vbusy_status\x18\v \x01(\rR\n" +
 	"busyStatus\x12\x1e\n" +
 	"\vbusy_ago_ms\x18\f \x01(\x04R\tbusyAgoMs\x12)\n" +
@@ -12746,8 +12747,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x03 \x01(\tR\tlastError\x12,\n" +
-	"\x12attempt_timeout_ms\x18\x04 \x01(\x04R\x10attemptTimeoutMs\"$\n" +
-	"\fFactsChanged\x12\x14\n" +
+	"\x12attempt_timeout_ms\x18\x04 \x01(\x04R\x10attemptTimeoutMs\"+\n" +
+	"\x13CoordinationChanged\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\"\n" +
 	"\bTableAsk\x12\x16\n" +
 	"\x06scaler\x18\x01 \x01(\tR\x06scaler\"\xca\x02\n" +
@@ -12784,11 +12785,11 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x18\n" +
 	"\aleaving\x18\x03 \x01(\bR\aleaving\x12\x1f\n" +
 	"\vevent_calls\x18\x04 \x01(\x04R\n" +
-	"eventCalls\"\xc8\x01\n" +
+	"eventCalls\"\xca\x01\n" +
 	"\n" +
 	"EventShare\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
-	"\x05taker\x18\x02 \x01(\tR\x05taker\x12\x14\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
+	"\x06origin\x18\x02 \x01(\tR\x06origin\x12\x14\n" +
 	"\x05event\x18\x03 \x01(\tR\x05event\x124\n" +
 	"\arequest\x18\x04 \x01(\v2\x1a.slimfaas.v1.StoredRequestR\arequest\x122\n" +
 	"\atargets\x18\x05 \x03(\v2\x18.slimfaas.v1.EventTargetR\atargets\x12\x14\n" +
@@ -12910,14 +12911,14 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x18SCHEDULE_CAUSE_CANCELLED\x10\x02\x12\x1a\n" +
 	"\x16SCHEDULE_CAUSE_SKIPPED\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_CAUSE_REFUSED\x10\x04\x12\x1e\n" +
-	"\x1aSCHEDULE_CAUSE_NOT_STARTED\x10\x052\x8b\x05\n" +
+	"\x1aSCHEDULE_CAUSE_NOT_STARTED\x10\x052\x96\x05\n" +
 	"\fQueueService\x12A\n" +
 	"\x06Submit\x12\x1a.slimfaas.v1.SubmitRequest\x1a\x1b.slimfaas.v1.SubmitResponse\x12?\n" +
 	"\aDeliver\x12\x16.slimfaas.v1.DeliverUp\x1a\x18.slimfaas.v1.DeliverDown(\x010\x01\x12J\n" +
 	"\tHeartbeat\x12\x1d.slimfaas.v1.HeartbeatRequest\x1a\x1e.slimfaas.v1.HeartbeatResponse\x12D\n" +
 	"\aGetCall\x12\x1b.slimfaas.v1.GetCallRequest\x1a\x1c.slimfaas.v1.GetCallResponse\x12J\n" +
-	"\tGetResult\x12\x1d.slimfaas.v1.GetResultRequest\x1a\x1e.slimfaas.v1.GetResultResponse\x12>\n" +
-	"\x05Facts\x12\x19.slimfaas.v1.FactsRequest\x1a\x1a.slimfaas.v1.FactsResponse\x12?\n" +
+	"\tGetResult\x12\x1d.slimfaas.v1.GetResultRequest\x1a\x1e.slimfaas.v1.GetResultResponse\x12I\n" +
+	"\x05Facts\x12 .slimfaas.v1.CoordinationRequest\x1a\x1e.slimfaas.v1.CoordinationState\x12?\n" +
 	"\x06Demand\x12\x1a.slimfaas.v1.DemandRequest\x1a\x19.slimfaas.v1.DemandReport\x12D\n" +
 	"\aCluster\x12\x1b.slimfaas.v1.ClusterRequest\x1a\x1c.slimfaas.v1.ClusterResponse\x12R\n" +
 	"\vReadPayload\x12\x1f.slimfaas.v1.ReadPayloadRequest\x1a .slimfaas.v1.ReadPayloadResponse0\x012\x9c\x01\n" +
@@ -13009,9 +13010,9 @@ var file_slimfaas_proto_goTypes = []any{
 	(*GetResultRequest)(nil),     // 57: slimfaas.v1.GetResultRequest
 	(*GetResultResponse)(nil),    // 58: slimfaas.v1.GetResultResponse
 	(*Call)(nil),                 // 59: slimfaas.v1.Call
-	(*FactsRequest)(nil),         // 60: slimfaas.v1.FactsRequest
+	(*CoordinationRequest)(nil),  // 60: slimfaas.v1.CoordinationRequest
 	(*NameUsage)(nil),            // 61: slimfaas.v1.NameUsage
-	(*FactsResponse)(nil),        // 62: slimfaas.v1.FactsResponse
+	(*CoordinationState)(nil),    // 62: slimfaas.v1.CoordinationState
 	(*Session)(nil),              // 63: slimfaas.v1.Session
 	(*Lock)(nil),                 // 64: slimfaas.v1.Lock
 	(*LastActivity)(nil),         // 65: slimfaas.v1.LastActivity
@@ -13089,7 +13090,7 @@ var file_slimfaas_proto_goTypes = []any{
 	(*FunctionDemand)(nil),       // 137: slimfaas.v1.FunctionDemand
 	(*BlockedKey)(nil),           // 138: slimfaas.v1.BlockedKey
 	(*Stall)(nil),                // 139: slimfaas.v1.Stall
-	(*FactsChanged)(nil),         // 140: slimfaas.v1.FactsChanged
+	(*CoordinationChanged)(nil),  // 140: slimfaas.v1.CoordinationChanged
 	(*TableAsk)(nil),             // 141: slimfaas.v1.TableAsk
 	(*ExplainRequest)(nil),       // 142: slimfaas.v1.ExplainRequest
 	(*MetricsQuery)(nil),         // 143: slimfaas.v1.MetricsQuery
@@ -13099,7 +13100,7 @@ var file_slimfaas_proto_goTypes = []any{
 	(*EventTarget)(nil),          // 147: slimfaas.v1.EventTarget
 	(*EventShareReply)(nil),      // 148: slimfaas.v1.EventShareReply
 	(*EventResult)(nil),          // 149: slimfaas.v1.EventResult
-	nil,                          // 150: slimfaas.v1.FactsResponse.UsageEntry
+	nil,                          // 150: slimfaas.v1.CoordinationState.UsageEntry
 	nil,                          // 151: slimfaas.v1.ProcessStatus.StateHashesEntry
 	nil,                          // 152: slimfaas.v1.Probe.HeadersEntry
 	(*DataRequest)(nil),          // 153: slimfaas.v1.DataRequest
@@ -13165,11 +13166,11 @@ var file_slimfaas_proto_depIdxs = []int32{
 	59,  // 52: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
 	59,  // 53: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
 	6,   // 54: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	63,  // 55: slimfaas.v1.FactsResponse.sessions:type_name -> slimfaas.v1.Session
-	64,  // 56: slimfaas.v1.FactsResponse.locks:type_name -> slimfaas.v1.Lock
-	65,  // 57: slimfaas.v1.FactsResponse.history:type_name -> slimfaas.v1.LastActivity
-	66,  // 58: slimfaas.v1.FactsResponse.overrides:type_name -> slimfaas.v1.Override
-	150, // 59: slimfaas.v1.FactsResponse.usage:type_name -> slimfaas.v1.FactsResponse.UsageEntry
+	63,  // 55: slimfaas.v1.CoordinationState.sessions:type_name -> slimfaas.v1.Session
+	64,  // 56: slimfaas.v1.CoordinationState.locks:type_name -> slimfaas.v1.Lock
+	65,  // 57: slimfaas.v1.CoordinationState.history:type_name -> slimfaas.v1.LastActivity
+	66,  // 58: slimfaas.v1.CoordinationState.overrides:type_name -> slimfaas.v1.Override
+	150, // 59: slimfaas.v1.CoordinationState.usage:type_name -> slimfaas.v1.CoordinationState.UsageEntry
 	4,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
 	81,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	70,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
@@ -13260,13 +13261,13 @@ var file_slimfaas_proto_depIdxs = []int32{
 	157, // 147: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
 	147, // 148: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
 	149, // 149: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 150: slimfaas.v1.FactsResponse.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	61,  // 150: slimfaas.v1.CoordinationState.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
 	15,  // 151: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
 	35,  // 152: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
 	33,  // 153: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
 	55,  // 154: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
 	57,  // 155: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 156: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.FactsRequest
+	60,  // 156: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.CoordinationRequest
 	67,  // 157: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
 	68,  // 158: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
 	43,  // 159: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
@@ -13284,7 +13285,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	34,  // 171: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
 	56,  // 172: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
 	58,  // 173: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 174: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.FactsResponse
+	62,  // 174: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.CoordinationState
 	129, // 175: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
 	69,  // 176: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
 	44,  // 177: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse

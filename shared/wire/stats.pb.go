@@ -25,12 +25,12 @@ const (
 
 // StatsReport is also the command in the Raft log.
 type StatsReport struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Sender   uint64                 `protobuf:"fixed64,1,opt,name=sender,proto3" json:"sender,omitempty"`           // a random ID for one incarnation of an edge, or one term of a scaler
-	Sequence uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`        // counts the sender's reports from 1
-	NowMs    int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the sender's monotonic clock when it sent the report
-	Entries  []*StatsEntry          `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
-	Room     int64                  `protobuf:"varint,5,opt,name=room,proto3" json:"room,omitempty"` // the capacity for all statistics, in bytes; set by the queue's leader
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sender        uint64                 `protobuf:"fixed64,1,opt,name=sender,proto3" json:"sender,omitempty"`           // a random ID for one incarnation of an edge, or one term of a scaler
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`        // counts the sender's reports from 1
+	NowMs         int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the sender's monotonic clock when it sent the report
+	Entries       []*StatsEntry          `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
+	CapacityBytes int64                  `protobuf:"varint,5,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"` // for all statistics; set by the queue's leader
 	// Record histograms of durations. Set by the queue's leader if all nodes support version 2 of this command.
 	KeepHistograms bool `protobuf:"varint,6,opt,name=keep_histograms,json=keepHistograms,proto3" json:"keep_histograms,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -95,9 +95,9 @@ func (x *StatsReport) GetEntries() []*StatsEntry {
 	return nil
 }
 
-func (x *StatsReport) GetRoom() int64 {
+func (x *StatsReport) GetCapacityBytes() int64 {
 	if x != nil {
-		return x.Room
+		return x.CapacityBytes
 	}
 	return 0
 }
@@ -110,10 +110,10 @@ func (x *StatsReport) GetKeepHistograms() bool {
 }
 
 type StatsReceipt struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	BeginAnew     bool                   `protobuf:"varint,1,opt,name=begin_anew,json=beginAnew,proto3" json:"begin_anew,omitempty"` // the queue has no StatsBeginning from this scaler, and ignored its levels
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	NeedsFullState bool                   `protobuf:"varint,1,opt,name=needs_full_state,json=needsFullState,proto3" json:"needs_full_state,omitempty"` // the queue has no StatsBeginning from this scaler, and ignored its levels
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatsReceipt) Reset() {
@@ -146,9 +146,9 @@ func (*StatsReceipt) Descriptor() ([]byte, []int) {
 	return file_stats_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *StatsReceipt) GetBeginAnew() bool {
+func (x *StatsReceipt) GetNeedsFullState() bool {
 	if x != nil {
-		return x.BeginAnew
+		return x.NeedsFullState
 	}
 	return false
 }
@@ -935,17 +935,16 @@ var File_stats_proto protoreflect.FileDescriptor
 
 const file_stats_proto_rawDesc = "" +
 	"\n" +
-	"\vstats.proto\x12\vslimfaas.v1\"\xc8\x01\n" +
+	"\vstats.proto\x12\vslimfaas.v1\"\xdb\x01\n" +
 	"\vStatsReport\x12\x16\n" +
 	"\x06sender\x18\x01 \x01(\x06R\x06sender\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x15\n" +
 	"\x06now_ms\x18\x03 \x01(\x03R\x05nowMs\x121\n" +
-	"\aentries\x18\x04 \x03(\v2\x17.slimfaas.v1.StatsEntryR\aentries\x12\x12\n" +
-	"\x04room\x18\x05 \x01(\x03R\x04room\x12'\n" +
-	"\x0fkeep_histograms\x18\x06 \x01(\bR\x0ekeepHistograms\"-\n" +
-	"\fStatsReceipt\x12\x1d\n" +
-	"\n" +
-	"begin_anew\x18\x01 \x01(\bR\tbeginAnew\"\xda\x02\n" +
+	"\aentries\x18\x04 \x03(\v2\x17.slimfaas.v1.StatsEntryR\aentries\x12%\n" +
+	"\x0ecapacity_bytes\x18\x05 \x01(\x03R\rcapacityBytes\x12'\n" +
+	"\x0fkeep_histograms\x18\x06 \x01(\bR\x0ekeepHistograms\"8\n" +
+	"\fStatsReceipt\x12(\n" +
+	"\x10needs_full_state\x18\x01 \x01(\bR\x0eneedsFullState\"\xda\x02\n" +
 	"\n" +
 	"StatsEntry\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x13\n" +

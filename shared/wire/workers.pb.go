@@ -26,7 +26,7 @@ const (
 type WorkerVerdict int32
 
 const (
-	WorkerVerdict_WORKER_VERDICT_UNSPECIFIED     WorkerVerdict = 0 // temporarily rejected; see not_now
+	WorkerVerdict_WORKER_VERDICT_UNSPECIFIED     WorkerVerdict = 0 // temporarily rejected; see retry_reason
 	WorkerVerdict_WORKER_VERDICT_REGISTERED      WorkerVerdict = 1
 	WorkerVerdict_WORKER_VERDICT_WORKLOAD        WorkerVerdict = 2 // a workload has the name
 	WorkerVerdict_WORKER_VERDICT_CONFIGURATION   WorkerVerdict = 3 // the other workers have another configuration
@@ -276,10 +276,10 @@ func (x *WorkerFunction) GetListsStreams() bool {
 }
 
 type WorkerJoin struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Worker    *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Function  *WorkerFunction        `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	CallsWait bool                   `protobuf:"varint,3,opt,name=calls_wait,json=callsWait,proto3" json:"calls_wait,omitempty"` // set by the queue's leader: something is stored under the name
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Worker         *Worker                `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	Function       *WorkerFunction        `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
+	HasStoredState bool                   `protobuf:"varint,3,opt,name=has_stored_state,json=hasStoredState,proto3" json:"has_stored_state,omitempty"` // set by the queue's leader: something is stored under the name
 	// naming is set by an edge that accepts another name for the function. The queue's leader keeps it out of the log.
 	Naming        *WorkerNaming `protobuf:"bytes,4,opt,name=naming,proto3" json:"naming,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -330,9 +330,9 @@ func (x *WorkerJoin) GetFunction() *WorkerFunction {
 	return nil
 }
 
-func (x *WorkerJoin) GetCallsWait() bool {
+func (x *WorkerJoin) GetHasStoredState() bool {
 	if x != nil {
-		return x.CallsWait
+		return x.HasStoredState
 	}
 	return false
 }
@@ -451,7 +451,7 @@ func (x *ChangeWorkersRequest) GetLeaves() []string {
 type ChangeWorkersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdicts      []WorkerVerdict        `protobuf:"varint,1,rep,packed,name=verdicts,proto3,enum=slimfaas.v1.WorkerVerdict" json:"verdicts,omitempty"` // one for each join, in order
-	NotNow        string                 `protobuf:"bytes,2,opt,name=not_now,json=notNow,proto3" json:"not_now,omitempty"`                              // tells users why a verdict is unspecified
+	RetryReason   string                 `protobuf:"bytes,2,opt,name=retry_reason,json=retryReason,proto3" json:"retry_reason,omitempty"`               // tells users why a verdict is unspecified
 	Names         []string               `protobuf:"bytes,3,rep,name=names,proto3" json:"names,omitempty"`                                              // for each join, the function's name in the table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -494,9 +494,9 @@ func (x *ChangeWorkersResponse) GetVerdicts() []WorkerVerdict {
 	return nil
 }
 
-func (x *ChangeWorkersResponse) GetNotNow() string {
+func (x *ChangeWorkersResponse) GetRetryReason() string {
 	if x != nil {
-		return x.NotNow
+		return x.RetryReason
 	}
 	return ""
 }
@@ -803,7 +803,7 @@ func (x *AwaitWorkerStreamsRequest) GetFunction() *WorkerFunction {
 type AwaitWorkerStreamsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Verdict       WorkerVerdict          `protobuf:"varint,1,opt,name=verdict,proto3,enum=slimfaas.v1.WorkerVerdict" json:"verdict,omitempty"`
-	NotNow        string                 `protobuf:"bytes,2,opt,name=not_now,json=notNow,proto3" json:"not_now,omitempty"` // tells users why the verdict is unspecified
+	RetryReason   string                 `protobuf:"bytes,2,opt,name=retry_reason,json=retryReason,proto3" json:"retry_reason,omitempty"` // tells users why the verdict is unspecified
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,9 +845,9 @@ func (x *AwaitWorkerStreamsResponse) GetVerdict() WorkerVerdict {
 	return WorkerVerdict_WORKER_VERDICT_UNSPECIFIED
 }
 
-func (x *AwaitWorkerStreamsResponse) GetNotNow() string {
+func (x *AwaitWorkerStreamsResponse) GetRetryReason() string {
 	if x != nil {
-		return x.NotNow
+		return x.RetryReason
 	}
 	return ""
 }
@@ -959,23 +959,22 @@ const file_workers_proto_rawDesc = "" +
 	"\vmax_message\x18\x06 \x01(\x04R\n" +
 	"maxMessage\x12\x16\n" +
 	"\x06holder\x18\a \x01(\tR\x06holder\x12#\n" +
-	"\rlists_streams\x18\b \x01(\bR\flistsStreams\"\xc4\x01\n" +
+	"\rlists_streams\x18\b \x01(\bR\flistsStreams\"\xcf\x01\n" +
 	"\n" +
 	"WorkerJoin\x12+\n" +
 	"\x06worker\x18\x01 \x01(\v2\x13.slimfaas.v1.WorkerR\x06worker\x127\n" +
-	"\bfunction\x18\x02 \x01(\v2\x1b.slimfaas.v1.WorkerFunctionR\bfunction\x12\x1d\n" +
-	"\n" +
-	"calls_wait\x18\x03 \x01(\bR\tcallsWait\x121\n" +
+	"\bfunction\x18\x02 \x01(\v2\x1b.slimfaas.v1.WorkerFunctionR\bfunction\x12(\n" +
+	"\x10has_stored_state\x18\x03 \x01(\bR\x0ehasStoredState\x121\n" +
 	"\x06naming\x18\x04 \x01(\v2\x19.slimfaas.v1.WorkerNamingR\x06naming\"0\n" +
 	"\fWorkerNaming\x12 \n" +
 	"\venvironment\x18\x01 \x01(\tR\venvironment\"w\n" +
 	"\x14ChangeWorkersRequest\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12-\n" +
 	"\x05joins\x18\x02 \x03(\v2\x17.slimfaas.v1.WorkerJoinR\x05joins\x12\x16\n" +
-	"\x06leaves\x18\x03 \x03(\tR\x06leaves\"~\n" +
+	"\x06leaves\x18\x03 \x03(\tR\x06leaves\"\x88\x01\n" +
 	"\x15ChangeWorkersResponse\x126\n" +
-	"\bverdicts\x18\x01 \x03(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\bverdicts\x12\x17\n" +
-	"\anot_now\x18\x02 \x01(\tR\x06notNow\x12\x14\n" +
+	"\bverdicts\x18\x01 \x03(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\bverdicts\x12!\n" +
+	"\fretry_reason\x18\x02 \x01(\tR\vretryReason\x12\x14\n" +
 	"\x05names\x18\x03 \x03(\tR\x05names\"\x84\x01\n" +
 	"\x13WatchWorkersRequest\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\x06R\x05known\x12\x17\n" +
@@ -995,10 +994,10 @@ const file_workers_proto_rawDesc = "" +
 	"\x06status\x18\x03 \x01(\rR\x06status\"\x17\n" +
 	"\x15EndWorkerCallResponse\"T\n" +
 	"\x19AwaitWorkerStreamsRequest\x127\n" +
-	"\bfunction\x18\x01 \x01(\v2\x1b.slimfaas.v1.WorkerFunctionR\bfunction\"k\n" +
+	"\bfunction\x18\x01 \x01(\v2\x1b.slimfaas.v1.WorkerFunctionR\bfunction\"u\n" +
 	"\x1aAwaitWorkerStreamsResponse\x124\n" +
-	"\averdict\x18\x01 \x01(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\averdict\x12\x17\n" +
-	"\anot_now\x18\x02 \x01(\tR\x06notNow\"\xed\x01\n" +
+	"\averdict\x18\x01 \x01(\x0e2\x1a.slimfaas.v1.WorkerVerdictR\averdict\x12!\n" +
+	"\fretry_reason\x18\x02 \x01(\tR\vretryReason\"\xed\x01\n" +
 	"\rWorkerCommand\x12%\n" +
 	"\x0eended_sessions\x18\x01 \x03(\x04R\rendedSessions\x12\x16\n" +
 	"\x06leaves\x18\x02 \x03(\tR\x06leaves\x12\x16\n" +

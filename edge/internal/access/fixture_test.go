@@ -241,11 +241,11 @@ func (e *edge) addFunctions() {
 			e.ports[entrance{kind, name}] = free[i]
 		}
 		e.apply(&wire.FunctionRecord{
-			Name:         name,
-			Wanted:       2,
-			Reason:       "reason of " + name,
-			AssignsPorts: true,
-			ListsStreams: true,
+			Name:            name,
+			DesiredReplicas: 2,
+			Reason:          "reason of " + name,
+			AssignsPorts:    true,
+			ListsStreams:    true,
 			Ports: []*wire.PortGrant{
 				{Port: portOf(free[0])}, {Port: portOf(free[1]), Service: name + ":80"},
 				{Port: portOf(free[2]), Tcp: true, AllowFrom: allowFrom},

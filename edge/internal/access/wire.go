@@ -34,9 +34,9 @@ func (p *Principal) JobCaller(action Action) (kind wire.CallerKind, neighbor *wi
 		return p.externalKind(), nil
 	}
 	return wire.CallerKind_CALLER_KIND_INTERNAL, &wire.JobNeighbor{
-		Namespaces: namespaces,
-		Elsewhere:  p.externalKind(),
-		LockedOut:  p.lacksKey() && action != ListJobs,
+		Namespaces:    namespaces,
+		KindElsewhere: p.externalKind(),
+		LockedOut:     p.lacksKey() && action != ListJobs,
 	}
 }
 

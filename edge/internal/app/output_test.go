@@ -193,7 +193,7 @@ func publishFunctions(t *testing.T, a *App, ports []*wire.PortGrant) {
 	publish(&wire.FunctionRecord{Name: "stopping", Replicas: at(stoppingHost, wire.ReplicaState_REPLICA_STATE_GONE)}, nil)
 	publish(&wire.FunctionRecord{
 		Name:            "shop",
-		Wanted:          3,
+		DesiredReplicas: 3,
 		AssignsPorts:    true,
 		Ports:           ports,
 		LastFailedStart: &wire.FailedStart{Cause: "Crashed", Detail: "exit status 1: " + marker, AtUnixMs: 1},

@@ -554,11 +554,11 @@ func TestGrantForAnotherWorkloadIsReleased(t *testing.T) {
 		edge.startReplica(func(http.ResponseWriter, *http.Request) {})
 		f, _ := edge.replicas.Get("f")
 		edge.replicas.Apply(&wire.FunctionRecord{
-			Name:     "f",
-			Workload: "f.y",
-			Version:  &wire.Version{Epoch: 2},
-			Wanted:   1,
-			Replicas: f.Record().GetReplicas(),
+			Name:            "f",
+			Workload:        "f.y",
+			Version:         &wire.Version{Epoch: 2},
+			DesiredReplicas: 1,
+			Replicas:        f.Record().GetReplicas(),
 		}, f.Spec())
 		stream := queue.nextStream().sendWelcome(1)
 

@@ -305,10 +305,10 @@ func (e *testEdge) setReplica(address string, state wire.ReplicaState) {
 	host, port, _ := net.SplitHostPort(address)
 	portNumber, _ := strconv.Atoi(port)
 	e.replicas.Apply(&wire.FunctionRecord{
-		Name:     "f",
-		Version:  &wire.Version{Epoch: 1, Seq: e.lastRecordVersion},
-		Wanted:   1,
-		Replicas: []*wire.Replica{{Name: "r", Instance: "1", Host: host, Ports: []uint32{uint32(portNumber)}, State: state}},
+		Name:            "f",
+		Version:         &wire.Version{Epoch: 1, Seq: e.lastRecordVersion},
+		DesiredReplicas: 1,
+		Replicas:        []*wire.Replica{{Name: "r", Instance: "1", Host: host, Ports: []uint32{uint32(portNumber)}, State: state}},
 	}, &function.Specification{})
 	e.OnFunctionChanged("f")
 }

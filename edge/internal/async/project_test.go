@@ -17,12 +17,12 @@ func TestCallIsNotSentToAnotherProject(t *testing.T) {
 		replicas := former.Record().GetReplicas()
 		for i, project := range []string{"wiki", "photos"} {
 			edge.replicas.Apply(&wire.FunctionRecord{
-				Name:     "f",
-				Project:  project,
-				Alias:    "f." + project,
-				Version:  &wire.Version{Epoch: 2, Seq: uint64(i)},
-				Wanted:   1,
-				Replicas: replicas,
+				Name:            "f",
+				Project:         project,
+				Alias:           "f." + project,
+				Version:         &wire.Version{Epoch: 2, Seq: uint64(i)},
+				DesiredReplicas: 1,
+				Replicas:        replicas,
 			}, former.Spec())
 		}
 		if _, ok := edge.replicas.GetByAlias("f.wiki"); ok || !former.Record().GetDeleted() {

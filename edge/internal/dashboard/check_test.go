@@ -94,10 +94,10 @@ func TestStartIssuesFollowFunctionRecords(t *testing.T) {
 			{starting, 39, ""}, {starting, 2, health.SlowStart}, {nil, 0, ""},
 		} {
 			collector.Functions.Apply(&wire.FunctionRecord{
-				Name:     "f",
-				Version:  &wire.Version{Epoch: 2, Seq: uint64(i)},
-				Wanted:   int32(len(step.replicas)),
-				Replicas: step.replicas,
+				Name:            "f",
+				Version:         &wire.Version{Epoch: 2, Seq: uint64(i)},
+				DesiredReplicas: int32(len(step.replicas)),
+				Replicas:        step.replicas,
 			}, &function.Specification{})
 			time.Sleep(step.seconds * time.Second)
 			if got := collector.Collect(time.Now()).Functions[0].IssueKind; got != step.want {

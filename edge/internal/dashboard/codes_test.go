@@ -26,13 +26,13 @@ func decideOnRecords(seed uint64, newText func() string) (decisions []string) {
 		r.Cause = pick(random, "Crashed", "OOMKilled", "StartTimeout", "Unhealthy", "Other", "OfALaterRelease")
 		r.CrashCount = pick[uint32](random, 0, 0, 1, 2, 3)
 		collector.Functions.Apply(&wire.FunctionRecord{
-			Name:       "f",
-			Version:    &wire.Version{Epoch: 1, Seq: seq + 1},
-			Wanted:     pick[int32](random, 0, 1, 1),
-			Reason:     newText(),
-			ReasonCode: pick(random, "Idle", "Calls", "Asleep"),
-			Replicas:   replicas,
-			Obstacles:  pick(random, nil, nil, []string{newText()}),
+			Name:            "f",
+			Version:         &wire.Version{Epoch: 1, Seq: seq + 1},
+			DesiredReplicas: pick[int32](random, 0, 1, 1),
+			Reason:          newText(),
+			ReasonCode:      pick(random, "Idle", "Calls", "Asleep"),
+			Replicas:        replicas,
+			Obstacles:       pick(random, nil, nil, []string{newText()}),
 		}, &function.Specification{})
 		time.Sleep(20 * time.Second)
 		snapshot := collector.Collect(time.Now())

@@ -229,7 +229,7 @@ func DescribeFunction(f *replica.Function, viewer *access.Principal) FunctionRow
 	row := FunctionRow{Name: f.Name(), Reason: record.GetReason(), Paused: f.Paused(), Stopped: f.Stopped()}
 	row.ReasonCode = record.Code()
 	row.LastFailedStart = record.GetLastFailedStart().View()
-	row.Unreachable = record.GetUnreachable()
+	row.Unreachable = record.GetUnreachableReason()
 	row.TCPOnly = f.IsTCPOnly()
 	if row.TCPOnly {
 		row.Ports = portview.Join(portview.FromGrants(record.GetPorts()))

@@ -63,37 +63,37 @@ func TestStatesOfFunctions(t *testing.T) {
 		wantReason string
 	}{
 		"asleep":                     {&wire.FunctionRecord{Reason: "it sleeps"}, dashboard.Asleep, "it sleeps"},
-		"wanted, but no replica yet": {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, dashboard.Starting, "called"},
+		"wanted, but no replica yet": {&wire.FunctionRecord{DesiredReplicas: 1, Reason: "called"}, dashboard.Starting, "called"},
 		"starting": {&wire.FunctionRecord{
-			Wanted:   1,
-			Reason:   "called",
-			Replicas: replicasInStates(starting),
+			DesiredReplicas: 1,
+			Reason:          "called",
+			Replicas:        replicasInStates(starting),
 		}, dashboard.Starting, "called"},
 		"waiting for a dependency": {&wire.FunctionRecord{
-			Wanted:  1,
-			Reason:  "called",
-			Awaited: []string{"db"},
+			DesiredReplicas: 1,
+			Reason:          "called",
+			Awaited:         []string{"db"},
 		}, dashboard.Starting,
 			"it waits for db"},
 		"ready": {&wire.FunctionRecord{
-			Wanted:   2,
-			Reason:   "called",
-			Replicas: replicasInStates(starting, ready),
+			DesiredReplicas: 2,
+			Reason:          "called",
+			Replicas:        replicasInStates(starting, ready),
 		}, dashboard.Ready, "called"},
 		"draining": {&wire.FunctionRecord{Reason: "idle", Replicas: replicasInStates(draining)}, dashboard.Draining, "idle"},
-		"start timed out": {&wire.FunctionRecord{Wanted: 1, Replicas: timedOut}, dashboard.Starting,
+		"start timed out": {&wire.FunctionRecord{DesiredReplicas: 1, Replicas: timedOut}, dashboard.Starting,
 			timedOut[0].GetDetail()},
-		"crashing": {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing,
+		"crashing": {&wire.FunctionRecord{DesiredReplicas: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing,
 			"back-off: CrashLoopBackOff"},
 		"invalid annotations": {&wire.FunctionRecord{
 			Problems: []string{"<img src=x>"},
 			Replicas: replicasInStates(ready),
 		}, dashboard.Broken, "<img src=x>"},
-		"unschedulable": {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting,
+		"unschedulable": {&wire.FunctionRecord{DesiredReplicas: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting,
 			"no node has room"},
 		"one ready and one crashing replica": {&wire.FunctionRecord{
-			Wanted:   10,
-			Replicas: append(replicasInStates(ready), crashing...),
+			DesiredReplicas: 10,
+			Replicas:        append(replicasInStates(ready), crashing...),
 		}, dashboard.Ready, ""},
 	} {
 		c.record.Name = name
@@ -113,7 +113,7 @@ func TestIdleIsDetectedWithOldAndNewScalers(t *testing.T) {
 		"idle":                     {&wire.FunctionRecord{Reason: "any words", ReasonCode: "Idle"}, true},
 		"awake for another reason": {&wire.FunctionRecord{Reason: "called"}, false},
 	} {
-		c.record.Name, c.record.Wanted, c.record.Replicas = name, 1, replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
+		c.record.Name, c.record.DesiredReplicas, c.record.Replicas = name, 1, replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
 		if got := newCollector(c.record).Collect(time.Now()).Functions[0]; got.IsIdle != c.idle {
 			t.Errorf("%s: idle is %v, want %v", name, got.IsIdle, c.idle)
 		}
@@ -124,10 +124,10 @@ func TestCallRatesAndPredictedSleep(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		collector := newCollector(&wire.FunctionRecord{
-			Name:       "f",
-			Wanted:     1,
-			ReasonCode: string(function.CodeIdle),
-			Replicas:   replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
+			Name:            "f",
+			DesiredReplicas: 1,
+			ReasonCode:      string(function.CodeIdle),
+			Replicas:        replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
 		f, _ := collector.Functions.Get("f")
 		collector.Collect(time.Now())
@@ -222,7 +222,7 @@ func (p *fakePeer) publishReport(isFullReport bool, inFlight uint32, newlyFinish
 		Sequence:    p.sequence,
 		Full:        isFullReport,
 		Functions: []*wire.FunctionLoad{{
-			Function: "f", InFlight: inFlight, ActiveBefore: p.finishedCalls > 0, Ended: p.finishedCalls,
+			Function: "f", InFlight: inFlight, HasBeenActive: p.finishedCalls > 0, Ended: p.finishedCalls,
 			Failed:   p.finishedCalls / 2,
 			ReadAtUs: uint64(time.Since(p.startedAt).Microseconds()),
 		}},
@@ -237,10 +237,10 @@ func TestLoadIsSummedAcrossEdges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		collector := newCollector(&wire.FunctionRecord{
-			Name:       "f",
-			Wanted:     1,
-			ReasonCode: string(function.CodeIdle),
-			Replicas:   replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
+			Name:            "f",
+			DesiredReplicas: 1,
+			ReasonCode:      string(function.CodeIdle),
+			Replicas:        replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
 		peer1 := &fakePeer{name: "one", startedAt: time.Now(), finishedCalls: 1000}
 		peer2 := &fakePeer{name: "two", startedAt: time.Now(), finishedCalls: 70}

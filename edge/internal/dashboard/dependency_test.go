@@ -14,7 +14,7 @@ func TestStartingDependencyIsFoundThroughOthers(t *testing.T) {
 	for wanted := range int32(2) {
 		c := &Collector{Functions: replica.NewSet(loadreport.NewTracker())}
 		add := func(name string, wanted int32, dependsOn ...string) {
-			record := &wire.FunctionRecord{Name: name, Wanted: wanted, Version: &wire.Version{Epoch: 1, Seq: 1}}
+			record := &wire.FunctionRecord{Name: name, DesiredReplicas: wanted, Version: &wire.Version{Epoch: 1, Seq: 1}}
 			c.Functions.Apply(record, &function.Specification{DependsOn: dependsOn})
 		}
 		add("web", 1, "unknown", "api")

@@ -87,7 +87,7 @@ func (c *Collector) functionHealthInput(
 		LongestDrain:       f.LongestDrain(),
 		WaitsForDependency: record.WaitsForDependency(),
 		IsScaledExternally: record.Code() == function.CodeScaledExternally,
-		CannotScaleDown:    record.GetNoScaleDown() != "",
+		CannotScaleDown:    record.GetNoScaleDownReason() != "",
 	}
 	if start := record.GetLastFailedStart().View(); input.StartTimedOut && start.Cause == function.CauseStartTimeout {
 		input.CrashMessage = start.Detail // which does not announce the next restart

@@ -118,9 +118,7 @@ type loadTotal struct {
 	pendingSince time.Time
 }
 
-// addLoadTo adds a function's load on the given edges to total. In a load report, Deliveries are the async
-// calls and events in progress, Parked are the requests that wait for a replica, and AgeMs is the time since
-// the last call finished, which is valid only if ActiveBefore is set.
+// addLoadTo adds a function's load on the given edges to total.
 func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string, function string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -149,7 +147,7 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 			total.callsPerSecond = total.callsPerSecond + calls
 			total.errorsPerSecond = total.errorsPerSecond + errors
 		}
-		if idleMs := reported.load.GetAgeMs(); reported.load.GetActiveBefore() &&
+		if idleMs := reported.load.GetAgeMs(); reported.load.GetHasBeenActive() &&
 			idleMs < uint64(maxActivityAge/time.Millisecond) {
 			if lastActiveAt := reported.receivedAt.Add(-time.Duration(idleMs) * time.Millisecond); lastActiveAt.After(
 				total.lastActiveAt) {

@@ -34,9 +34,9 @@ func startEdgeTier(t *testing.T) *edgeTier {
 	var records []*wire.FunctionRecord
 	for i := range 20 {
 		records = append(records, &wire.FunctionRecord{
-			Name:     fmt.Sprint("f", i),
-			Wanted:   1,
-			Replicas: replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
+			Name:            fmt.Sprint("f", i),
+			DesiredReplicas: 1,
+			Replicas:        replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
 	}
 	c := newCollector(records...)

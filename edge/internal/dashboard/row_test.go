@@ -33,7 +33,7 @@ func TestSnapshotHasAddressAndWarning(t *testing.T) {
 
 func TestSnapshotSaysWhyFunctionIsUnreachable(t *testing.T) {
 	t.Parallel()
-	collector := newCollector(&wire.FunctionRecord{Name: "db", Unreachable: "it is remote"})
+	collector := newCollector(&wire.FunctionRecord{Name: "db", UnreachableReason: "it is remote"})
 	if got := collector.Collect(time.Now()).Functions[0].Unreachable; got != "it is remote" {
 		t.Errorf("Unreachable = %q, want it is remote", got)
 	}

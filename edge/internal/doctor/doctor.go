@@ -113,9 +113,9 @@ func (d *Doctor) Diagnose(ctx context.Context, program string) []health.Check {
 			in.Paused++
 		case f.Stopped():
 			in.Stopped++
-		case len(f.UsableReplicas()) > 0, f.Record().GetUnreachable() != "" && !f.StartHistory().ReadySince.IsZero():
+		case len(f.UsableReplicas()) > 0, f.Record().GetUnreachableReason() != "" && !f.StartHistory().ReadySince.IsZero():
 			in.Ready++
-		case f.Record().GetWanted() > 0:
+		case f.Record().GetDesiredReplicas() > 0:
 			in.Starting++
 		default:
 			in.Asleep++
@@ -150,7 +150,7 @@ func (d *Doctor) addStoredState(ctx context.Context, in *health.Installation) {
 func (d *Doctor) listSessions(ctx context.Context) (edges, scalers []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	state, err := d.Queue.Facts(ctx)
+	state, err := d.Queue.CoordinationState(ctx)
 	for _, session := range state.GetSessions() {
 		switch {
 		case session.GetVanished() || session.GetEndedUnixMs() != 0:

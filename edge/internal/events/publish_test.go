@@ -61,9 +61,9 @@ func newFixture(t *testing.T, concurrency int) *fixture {
 func (f *fixture) addFunction(name string, spec function.Specification, replicas ...http.HandlerFunc) {
 	f.lastRecordVersion++
 	record := &wire.FunctionRecord{
-		Name:    name,
-		Version: &wire.Version{Epoch: 1, Seq: f.lastRecordVersion},
-		Wanted:  int32(len(replicas)),
+		Name:            name,
+		Version:         &wire.Version{Epoch: 1, Seq: f.lastRecordVersion},
+		DesiredReplicas: int32(len(replicas)),
 	}
 	for i, handler := range replicas {
 		state := wire.ReplicaState_REPLICA_STATE_READY
@@ -364,10 +364,10 @@ func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 			}
 			server := startServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { called.Add(1) }))
 			fx.functions.Apply(&wire.FunctionRecord{
-				Name:     "wakes",
-				Version:  &wire.Version{Epoch: 1, Seq: 100},
-				Wanted:   1,
-				Replicas: []*wire.Replica{newReplica("fn-wakes-0", server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY)},
+				Name:            "wakes",
+				Version:         &wire.Version{Epoch: 1, Seq: 100},
+				DesiredReplicas: 1,
+				Replicas:        []*wire.Replica{newReplica("fn-wakes-0", server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY)},
 			}, &wakeOnEventSpec)
 			return nil
 		})

@@ -29,10 +29,10 @@ func TestEventsWakeDeliversOnceWhileTheOnlyReplicaDrains(t *testing.T) {
 				address := startServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})).Listener.Addr()
 				apply := func(seq uint64, r *wire.Replica) {
 					fx.functions.Apply(&wire.FunctionRecord{
-						Name:     "chat",
-						Version:  &wire.Version{Epoch: 1, Seq: seq},
-						Wanted:   1,
-						Replicas: []*wire.Replica{r},
+						Name:            "chat",
+						Version:         &wire.Version{Epoch: 1, Seq: seq},
+						DesiredReplicas: 1,
+						Replicas:        []*wire.Replica{r},
 					}, &spec)
 				}
 				draining := newReplica("draining", address, wire.ReplicaState_REPLICA_STATE_DRAINING)

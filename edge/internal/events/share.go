@@ -74,8 +74,7 @@ func planShares(
 		for len(unassigned) > 0 {
 			part := unassigned[0]
 			unassigned = unassigned[1:]
-			// Taker is the protocol's name for the origin, the edge that received the event.
-			m := &wire.EventShare{Taker: originEdge, Event: event, Request: request, Targets: groupByFunction(part)}
+			m := &wire.EventShare{Origin: originEdge, Event: event, Request: request, Targets: groupByFunction(part)}
 			switch {
 			case proto.Size(m) <= maxShareBytes:
 				shares = append(shares, &share{helperIncarnation: helper.incarnation, calls: part, offer: m})

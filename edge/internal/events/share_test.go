@@ -115,10 +115,10 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 		}
 		set := replica.NewSet(loadreport.NewTracker())
 		set.Apply(&wire.FunctionRecord{
-			Name:     "f",
-			Version:  &wire.Version{Epoch: 1, Seq: 1},
-			Wanted:   int32(replicas),
-			Replicas: records,
+			Name:            "f",
+			Version:         &wire.Version{Epoch: 1, Seq: 1},
+			DesiredReplicas: int32(replicas),
+			Replicas:        records,
 		}, &spec)
 		edge := &fixture{
 			t:         t,

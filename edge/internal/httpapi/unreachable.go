@@ -11,7 +11,7 @@ import (
 // checkReachable refuses a call that no edge could deliver. An async one would keep the function awake for nothing.
 func checkReachable(w http.ResponseWriter, info *RequestInfo) bool {
 	isCall := info.Family == route.Function || info.Family == route.AsyncFunction
-	if !isCall || info.Function == nil || info.Function.Record().GetUnreachable() == "" {
+	if !isCall || info.Function == nil || info.Function.Record().GetUnreachableReason() == "" {
 		return true
 	}
 	problem.Write(w, UnreachableProblem(info.Function, info))
@@ -24,7 +24,7 @@ func UnreachableProblem(f *replica.Function, info *RequestInfo) problem.Problem 
 		Status: http.StatusServiceUnavailable,
 		Type:   "urn:slimfaas:broken-function",
 		Title:  "Function is unreachable",
-		Detail: f.Name() + " cannot be called, because " + f.Record().GetUnreachable() + ". " +
+		Detail: f.Name() + " cannot be called, because " + f.Record().GetUnreachableReason() + ". " +
 			info.ExplainCommand(f.Name()) + " shows its state.",
 	}
 }

@@ -199,7 +199,7 @@ func (r *Reporter) reportAll() {
 		}
 		current, lastActivityAt := r.readCounters(f)
 		r.recordReported(f, current, lastActivityAt)
-		if hasActivity(current) || current.ActiveBefore {
+		if hasActivity(current) || current.HasBeenActive {
 			functions = append(functions, current)
 		}
 	}
@@ -240,8 +240,8 @@ func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastAct
 	report.Outcomes = encodeOutcomes(r.Functions.RecentCalls(f.name, now), now)
 	report.ParkedStillMs = ageMs(f.PendingSince(), now)
 	if lastActivityAt != 0 {
-		// ActiveBefore says that the function has been called, and AgeMs how long ago its last call ended.
-		report.ActiveBefore, report.AgeMs = true, uint64(max(0, f.tracker.nowNanos()-lastActivityAt))/uint64(time.Millisecond)
+		report.HasBeenActive = true
+		report.AgeMs = uint64(max(0, f.tracker.nowNanos()-lastActivityAt)) / uint64(time.Millisecond)
 	}
 	return report, lastActivityAt
 }
@@ -270,7 +270,7 @@ func clampCount(n int64) uint32 { return uint32(max(0, n)) }
 func (r *Reporter) differsFromLastReport(report *wire.FunctionLoad, lastActivityAt int64) bool {
 	lastReport := r.lastReported[report.Function]
 	if lastReport == nil {
-		return hasActivity(report) || report.ActiveBefore
+		return hasActivity(report) || report.HasBeenActive
 	}
 	return r.reportedActivityAt[report.Function] != lastActivityAt || lastReport.InFlight != report.InFlight ||
 		lastReport.Streams != report.Streams || lastReport.Connections != report.Connections ||

@@ -93,7 +93,7 @@ func TestReports(t *testing.T) {
 			f, r := fx.tracker.Function("fib"), &loadreport.Replica{}
 			a, _ := f.BeginCall(r, loadreport.Sync)
 			got := fx.bus.takeReports()
-			if len(got) != 1 || got[0].Full || got[0].Functions[0].InFlight != 1 || got[0].Functions[0].ActiveBefore {
+			if len(got) != 1 || got[0].Full || got[0].Functions[0].InFlight != 1 || got[0].Functions[0].HasBeenActive {
 				t.Fatalf("after the first call: %v", got)
 			}
 			time.Sleep(100 * time.Millisecond)
@@ -115,7 +115,7 @@ func TestReports(t *testing.T) {
 			b.End()
 			time.Sleep(20 * time.Millisecond)
 			got = fx.bus.takeReports()
-			if len(got) != 1 || got[0].Functions[0].InFlight != 0 || !got[0].Functions[0].ActiveBefore ||
+			if len(got) != 1 || got[0].Functions[0].InFlight != 0 || !got[0].Functions[0].HasBeenActive ||
 				got[0].Functions[0].AgeMs > 20 {
 				t.Fatalf("after the last end: %v", got)
 			}
@@ -157,7 +157,7 @@ func TestReports(t *testing.T) {
 			c, _ := f.BeginCall(r, loadreport.Sync)
 			c.End()
 			time.Sleep(time.Second)
-			if got := fx.bus.takeReports(); len(got) != 1 || !got[0].Functions[0].ActiveBefore {
+			if got := fx.bus.takeReports(); len(got) != 1 || !got[0].Functions[0].HasBeenActive {
 				t.Fatalf("a short call was not reported: %v", got)
 			}
 			longCall.End()
@@ -218,7 +218,7 @@ func TestReports(t *testing.T) {
 			time.Sleep(time.Second)
 			got := fx.bus.takeReports()
 			lastFunctions := got[len(got)-1].Functions
-			if lastFunctions[len(lastFunctions)-1].Function != "woken" || !lastFunctions[len(lastFunctions)-1].ActiveBefore {
+			if lastFunctions[len(lastFunctions)-1].Function != "woken" || !lastFunctions[len(lastFunctions)-1].HasBeenActive {
 				t.Fatalf("wake not reported: %v", got)
 			}
 		})

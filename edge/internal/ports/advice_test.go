@@ -95,8 +95,8 @@ func TestUnreachableFunctionIsRefusedWithTheReason(t *testing.T) {
 	tcpPort := tcpGrant(t)
 	httpPort := &wire.PortGrant{Port: freePort(t)}
 	rec := record("db", 0, tcpPort, httpPort)
-	rec.Unreachable = "it shares no network"
+	rec.UnreachableReason = "it shares no network"
 	f.open(rec)
-	f.expectDropped(f.dial(internal, tcpPort.Port), rec.GetUnreachable())
-	f.expectResponse(f.client(external), httpPort.Port, "", "/", http.StatusServiceUnavailable, rec.GetUnreachable())
+	f.expectDropped(f.dial(internal, tcpPort.Port), rec.GetUnreachableReason())
+	f.expectResponse(f.client(external), httpPort.Port, "", "/", http.StatusServiceUnavailable, rec.GetUnreachableReason())
 }

@@ -169,8 +169,8 @@ func TestNewReplicaIsAdmittedOnceItsAddressIsKnown(t *testing.T) {
 	f, grant := start(t, edgetest.Config{}), tcpGrant(t)
 	db := f.open(record("db", startEcho(t).port, grant))
 	starting, started := record("web", 0), record("web", 1)
-	starting.Wanted = 1
-	started.Wanted = 1
+	starting.DesiredReplicas = 1
+	started.DesiredReplicas = 1
 	setOwnAddress(started.Replicas[0], newReplica)
 	f.apply(starting)
 	early, outsider := f.dial(newReplica, grant.Port), f.dial(external, grant.Port)

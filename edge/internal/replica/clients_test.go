@@ -30,7 +30,7 @@ func TestWakerIsTheFirstCallerOfTheLastWake(t *testing.T) {
 		{0, 4, "::ffff:10.0.0.4", "10.0.0.4"},
 		{1, 0, "", ""},
 	} {
-		s.Apply(&wire.FunctionRecord{Name: "f", Wanted: step.wanted, WakeLoop: step.wakeLoop}, &function.Specification{})
+		s.Apply(&wire.FunctionRecord{Name: "f", DesiredReplicas: step.wanted, WakeLoop: step.wakeLoop}, &function.Specification{})
 		f, _ := s.Get("f")
 		if step.caller != "" {
 			f.NoteCall(Call{At: time.Now(), Client: netip.MustParseAddr(step.caller)})
@@ -64,7 +64,7 @@ func TestWakingCallAndLastCall(t *testing.T) {
 			{time.Millisecond, 0, "", "/wakes-again", "/wakes-again", "/wakes-again"},
 		} {
 			synctest.Sleep(step.after)
-			s.Apply(&wire.FunctionRecord{Name: "f", Wanted: step.wanted, PausedBy: step.pausedBy}, &function.Specification{})
+			s.Apply(&wire.FunctionRecord{Name: "f", DesiredReplicas: step.wanted, PausedBy: step.pausedBy}, &function.Specification{})
 			f, _ := s.Get("f")
 			f.NoteCall(Call{At: time.Now(), Request: &http.Request{}, Path: step.path})
 			if wake, last := f.WakingCall().GetPath(), f.LastCall().GetPath(); wake != step.wantWake || last != step.wantLast {
@@ -91,7 +91,7 @@ func TestCallersTextIsShortAndPrintable(t *testing.T) {
 // BenchmarkNoteCall measures what NoteCall adds to each request to an awake function.
 func BenchmarkNoteCall(b *testing.B) {
 	s := NewSet(loadreport.NewTracker())
-	s.Apply(&wire.FunctionRecord{Name: "f", Wanted: 1}, &function.Specification{})
+	s.Apply(&wire.FunctionRecord{Name: "f", DesiredReplicas: 1}, &function.Specification{})
 	f, _ := s.Get("f")
 	request := &http.Request{Method: "GET", Header: http.Header{"User-Agent": {"curl/8.5.0"}}}
 	client := netip.MustParseAddr("10.0.0.1")

@@ -14,5 +14,5 @@ func ListedCounts(record *wire.FunctionRecord) (ready, desired int) {
 			serving++
 		}
 	}
-	return ready + serving, max(int(record.GetWanted()), serving)
+	return ready + serving, max(int(record.GetDesiredReplicas()), serving)
 }

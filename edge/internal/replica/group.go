@@ -16,7 +16,7 @@ func (f *Function) AwaitsTurn() bool {
 	if f.GroupHolder() == "" || f.PausedBy() != "" || f.TakesNested() {
 		return false
 	}
-	return len(f.PendingDependencies()) > 0 || (f.Record().GetWanted() == 0 && len(f.UsableReplicas()) == 0)
+	return len(f.PendingDependencies()) > 0 || (f.Record().GetDesiredReplicas() == 0 && len(f.UsableReplicas()) == 0)
 }
 
 // HasSharedAddress reports whether other programs have the address of one of its replicas.

@@ -26,8 +26,8 @@ func newBackend() (*replica.Set, *replica.Function) {
 
 func callerRecord(state wire.ReplicaState, addresses ...*wire.OwnAddress) *wire.FunctionRecord {
 	return &wire.FunctionRecord{
-		Name:   "web",
-		Wanted: 1,
+		Name:            "web",
+		DesiredReplicas: 1,
 		Replicas: []*wire.Replica{
 			{Name: "web-1", State: state, Identity: &wire.Identity{Addresses: addresses, Pending: len(addresses) == 0}},
 		},

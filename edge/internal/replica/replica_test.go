@@ -41,10 +41,10 @@ func newReplica(n int, state wire.ReplicaState) *wire.Replica {
 // its updates.
 func newRecord(epoch, seq uint64, replicas ...*wire.Replica) *wire.FunctionRecord {
 	return &wire.FunctionRecord{
-		Name:     "fib",
-		Version:  &wire.Version{Epoch: epoch, Seq: seq},
-		Wanted:   int32(len(replicas)),
-		Replicas: replicas,
+		Name:            "fib",
+		Version:         &wire.Version{Epoch: epoch, Seq: seq},
+		DesiredReplicas: int32(len(replicas)),
+		Replicas:        replicas,
 	}
 }
 

@@ -221,7 +221,6 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 // replicas are given back with the next report.
 func (s *Set) ApplySlotAssignment(assignment *wire.SlotOrder) {
 	affected := map[*Function]struct{}{}
-	// Each share grants a number of slots (Given) in the function's pool, or in that of one replica.
 	for _, grant := range assignment.GetShares() {
 		s.markSlotsChanged(grant.GetFunction())
 		f, ok := s.Get(grant.GetFunction())
@@ -238,7 +237,7 @@ func (s *Set) ApplySlotAssignment(assignment *wire.SlotOrder) {
 			}
 			pool = &state.slots
 		}
-		pool.granted.Store(int64(grant.GetGiven()))
+		pool.granted.Store(int64(grant.GetGranted()))
 		affected[f] = struct{}{}
 	}
 	for f := range affected {

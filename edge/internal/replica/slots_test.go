@@ -48,7 +48,7 @@ func (s *slotFixture) function() *Function {
 
 // grantSlots simulates the queue granting concurrency slots for a function, or for one of its replicas.
 func (s *slotFixture) grantSlots(function, replica string, granted uint32) {
-	grant := &wire.SlotShare{Function: function, Replica: replica, Given: granted}
+	grant := &wire.SlotShare{Function: function, Replica: replica, Granted: granted}
 	if replica != "" {
 		grant.Instance = "life"
 	}

@@ -51,7 +51,7 @@ func isStarting(r *wire.Replica) bool {
 // withRecord returns the history updated with a new record.
 func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
 	updated := StartHistory{TypicalStartDuration: h.TypicalStartDuration, hasRecord: true, wakes: h.wakes}
-	updated.isWanted = record.GetWanted() > 0
+	updated.isWanted = record.GetDesiredReplicas() > 0
 	if updated.isWanted && !h.isWanted {
 		updated.wakes++
 	}
@@ -79,7 +79,7 @@ func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) Sta
 		} else if h.isStartMeasurable {
 			updated.TypicalStartDuration = (2*h.TypicalStartDuration + startDuration) / 3
 		}
-	case record.GetWanted() == 0: // the desired replica count is 0
+	case record.GetDesiredReplicas() == 0:
 	case h.StartingSince.IsZero():
 		updated.StartingSince, updated.isStartMeasurable = now, h.hasRecord && h.ReadySince.IsZero() &&
 			!updated.crash.IsBackingOff()

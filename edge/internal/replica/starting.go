@@ -66,7 +66,7 @@ func awaitedReplicas(now time.Time, rec *wire.FunctionRecord, spec *function.Spe
 		return nil
 	}
 	starts := map[string]time.Time{}
-	unlisted := int(rec.GetWanted())
+	unlisted := int(rec.GetDesiredReplicas())
 	for _, r := range rec.GetReplicas() {
 		if r.GetState() != wire.ReplicaState_REPLICA_STATE_GONE {
 			unlisted--

@@ -61,11 +61,11 @@ func (p *publisherScene) act(t *testing.T, step string) {
 	case "local":
 		p.set.LocalNetworks = []netip.Prefix{netip.MustParsePrefix("10.0.0.2/24")}
 	case "want":
-		apply(&wire.FunctionRecord{Name: "web", Wanted: 1})
+		apply(&wire.FunctionRecord{Name: "web", DesiredReplicas: 1})
 	case "start":
 		apply(starting)
 	case "start another":
-		starting.Wanted = 2
+		starting.DesiredReplicas = 2
 		starting.Replicas = append(starting.Replicas, &wire.Replica{Name: "web-2", Identity: pendingSince(time.Now())})
 		apply(starting)
 	case "start a run":

@@ -18,7 +18,7 @@ func (f *Function) Stopped() bool { return f.Record().GetStoppedBy() == f.name }
 func (f *Function) StoppedBy(now time.Time) string {
 	record := f.Record()
 	stoppedBy, stoppedAt := record.GetStoppedBy(), time.UnixMilli(record.GetStoppedAtUnixMs())
-	if stoppedBy == "" || record.GetWanted() > 0 || now.Sub(stoppedAt) < wire.UserStopWait {
+	if stoppedBy == "" || record.GetDesiredReplicas() > 0 || now.Sub(stoppedAt) < wire.UserStopWait {
 		return ""
 	}
 	if stopped, ok := f.set.Get(stoppedBy); ok && stopped.RecentOperatorWake(now).After(stoppedAt) {

@@ -63,9 +63,9 @@ func startWithOutput(t *testing.T, annotations map[string]string) *edgetest.Edge
 		t.Fatalf("parsing the annotations %v: %v", annotations, problems)
 	}
 	e.Functions.Apply(&wire.FunctionRecord{
-		Name:    "app",
-		Version: &wire.Version{Epoch: 1, Seq: 2},
-		Wanted:  1,
+		Name:            "app",
+		Version:         &wire.Version{Epoch: 1, Seq: 2},
+		DesiredReplicas: 1,
 		Replicas: []*wire.Replica{{
 			Name: "app-0", State: wire.ReplicaState_REPLICA_STATE_PENDING, Detail: "start timed out; raise the timeout",
 			Cause: string(function.CauseStartTimeout), CrashCount: 1,

@@ -138,8 +138,7 @@ func writeAsleepResponse(w http.ResponseWriter, r *http.Request, info *httpapi.R
 	// status is the success status for an uptime monitor, or 0 for any other request.
 	status := f.Spec().AsleepStatusFor(r.Method, info.Subpath, r.UserAgent())
 	title, message := "Function is asleep", " is asleep and starts when it is called.\n"
-	// Wanted is the desired number of replicas.
-	if f.Record().GetWanted() > 0 {
+	if f.Record().GetDesiredReplicas() > 0 {
 		title = "Function is not ready yet"
 		message = " is starting.\n"
 	}

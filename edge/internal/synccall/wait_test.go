@@ -36,10 +36,10 @@ func startSleepingApp(t *testing.T, useFastPath bool, spec *function.Specificati
 	e.Functions.Apply(&wire.FunctionRecord{Name: "app", Version: &wire.Version{Epoch: 1, Seq: 2}}, spec)
 	return e, func() {
 		e.Functions.Apply(&wire.FunctionRecord{
-			Name:     "app",
-			Version:  &wire.Version{Epoch: 1, Seq: 3},
-			Wanted:   1,
-			Replicas: e.Record.GetReplicas(),
+			Name:            "app",
+			Version:         &wire.Version{Epoch: 1, Seq: 3},
+			DesiredReplicas: 1,
+			Replicas:        e.Record.GetReplicas(),
 		}, spec)
 	}
 }

@@ -25,10 +25,10 @@ func TestProblemEndsPendingRequestsOnceNoReplicaIsWanted(t *testing.T) {
 			synctest.Wait()
 			startedAt := time.Now()
 			fx.functions.Apply(&wire.FunctionRecord{
-				Name:     "fib",
-				Version:  &wire.Version{Epoch: 1, Seq: fx.recordSeq + 1},
-				Wanted:   wanted,
-				Problems: []string{"its project directory no longer exists"},
+				Name:            "fib",
+				Version:         &wire.Version{Epoch: 1, Seq: fx.recordSeq + 1},
+				DesiredReplicas: wanted,
+				Problems:        []string{"its project directory no longer exists"},
 			}, &function.Specification{})
 			if err := <-result; !errors.Is(err, wantErr) {
 				t.Errorf("with %d wanted, Acquire = %v, want %v", wanted, err, wantErr)

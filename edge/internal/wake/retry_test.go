@@ -16,10 +16,10 @@ func TestFunctionStaysAwakeUntilExpectedRetry(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := newFixture(t)
 			fx.functions.Apply(&wire.FunctionRecord{
-				Name:     "fib",
-				Version:  &wire.Version{Epoch: 1, Seq: 2},
-				Wanted:   1,
-				Replicas: []*wire.Replica{newReplica(1, ready)},
+				Name:            "fib",
+				Version:         &wire.Version{Epoch: 1, Seq: 2},
+				DesiredReplicas: 1,
+				Replicas:        []*wire.Replica{newReplica(1, ready)},
 			}, &function.Specification{TimeoutSecondBeforeSetReplicasMin: idleSeconds})
 			fx.waker.ExpectRetry(fx.fn, retryAfter)
 			time.Sleep(time.Minute)

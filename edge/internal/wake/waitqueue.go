@@ -193,7 +193,8 @@ func (wq *waitQueue) grantLeases() {
 	}
 	wq.waiters = slices.Delete(wq.waiters, 0, grantedCount)
 	record := wq.function.Record()
-	isGivenUp := len(record.GetProblems()) > 0 && record.GetWanted() == 0 // the wake itself may have found the problem
+	// The wake itself may have found the problem.
+	isGivenUp := len(record.GetProblems()) > 0 && record.GetDesiredReplicas() == 0
 	if isGivenUp && !slices.ContainsFunc(wq.function.Replicas(), isStartingOrReady) {
 		wq.failWaiters(replica.ErrInvalidConfig, func(*waiter) bool { return true })
 	}
@@ -265,7 +266,7 @@ func (wq *waitQueue) stopIfDone() bool {
 // may be the decision of a scaler that has died.
 func (wq *waitQueue) scalerWantsReplicas() bool {
 	rec := wq.function.Record()
-	return rec.GetWanted() >= 1 && rec.GetVersion().GetEpoch() >= wq.waker.Epoch()
+	return rec.GetDesiredReplicas() >= 1 && rec.GetVersion().GetEpoch() >= wq.waker.Epoch()
 }
 
 // publishWakeIfDue publishes a wake, with exponential backoff, and returns the time until the next one.

@@ -190,7 +190,7 @@ func (w *Waker) acquire(
 	if f.PausedBy() != "" && !request.mayPassPause(f) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
-	if reason := f.Record().GetUnreachable(); reason != "" {
+	if reason := f.Record().GetUnreachableReason(); reason != "" {
 		return nil, replica.WaitTimes{}, fmt.Errorf("%w: %s", replica.ErrUnreachable, reason)
 	}
 	configErrors := f.Record().GetProblems()

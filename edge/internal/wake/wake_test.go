@@ -84,10 +84,10 @@ func newFixtureWithDialer(
 func (fx *fixture) applyRecord(epoch uint64, desiredReplicas int32, replicas ...*wire.Replica) {
 	fx.recordSeq++
 	fx.functions.Apply(&wire.FunctionRecord{
-		Name:     "fib",
-		Version:  &wire.Version{Epoch: epoch, Seq: fx.recordSeq},
-		Wanted:   desiredReplicas,
-		Replicas: replicas,
+		Name:            "fib",
+		Version:         &wire.Version{Epoch: epoch, Seq: fx.recordSeq},
+		DesiredReplicas: desiredReplicas,
+		Replicas:        replicas,
 	}, &function.Specification{NumberParallelRequestPerPod: 2})
 }
 

@@ -120,7 +120,7 @@ func (c *conn) awaitSubscriptions() (permanentRefusal, retryReason string) {
 	case resp.GetVerdict() == wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT:
 		return protocol.RefusalStreamConflict, ""
 	}
-	return "", resp.GetNotNow() + "; try again"
+	return "", resp.GetRetryReason() + "; try again"
 }
 
 // requestVerdict submits the registration of a new worker and waits for the queue's verdict.
@@ -207,20 +207,19 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 		if len(joiningConns)+len(change.GetLeaves()) == 0 {
 			continue
 		}
-		// NotNow, in the response, is the reason why the workers must try again later.
 		resp, err := h.sendBatch(ctx, change)
 		if err != nil {
 			if ctx.Err() == nil {
 				h.Log.Warn("worker registrations not sent to the queue", "err", err)
 			}
-			resp = &wire.ChangeWorkersResponse{NotNow: "the queue is not responding"}
+			resp = &wire.ChangeWorkersResponse{RetryReason: "the queue is not responding"}
 			for _, id := range change.GetLeaves() {
 				h.scheduleUnregister(id)
 			}
 		}
 		shouldBackOff := err != nil
 		for i, c := range joiningConns {
-			v := registrationVerdict{retryReason: resp.GetNotNow()}
+			v := registrationVerdict{retryReason: resp.GetRetryReason()}
 			if i < len(resp.GetVerdicts()) {
 				v.code = resp.GetVerdicts()[i]
 			}

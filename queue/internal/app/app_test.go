@@ -206,12 +206,11 @@ func (c *cluster) putFunction(name string, configure func(*function.Specificatio
 			continue
 		}
 		record := &wire.FunctionRecord{
-			Name:          name,
-			Version:       &wire.Version{Epoch: 1, Seq: c.functionTableVersion},
-			Specification: function.Encode(spec),
-			// Wanted is the desired number of replicas.
-			Wanted:       int32(len(replicas)),
-			ListsStreams: true,
+			Name:            name,
+			Version:         &wire.Version{Epoch: 1, Seq: c.functionTableVersion},
+			Specification:   function.Encode(spec),
+			DesiredReplicas: int32(len(replicas)),
+			ListsStreams:    true,
 		}
 		for _, name := range replicas {
 			record.Replicas = append(record.Replicas, &wire.Replica{

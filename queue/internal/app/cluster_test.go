@@ -110,7 +110,7 @@ func TestSessionExpiresUnlessEdgeReconnectsToNewLeader(t *testing.T) {
 		// The new leader restarts the timer in full.
 		expectElapsed(t, "the end of the session", leaderStoppedAt, wire.EdgeSessionTTL)
 		// Facts returns the sessions, locks and scale overrides in the replicated state.
-		facts, err := c.clientAs("scaler", newLeader).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
+		facts, err := c.clientAs("scaler", newLeader).Facts(t.Context(), connect.NewRequest(&wire.CoordinationRequest{}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -286,7 +286,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 		}
 		defer bus.Close()
 		reports := make(chan *wire.DemandReport, 256)
-		stateChanges := make(chan *wire.FactsChanged, 16)
+		stateChanges := make(chan *wire.CoordinationChanged, 16)
 		_, err1 := bus.Subscribe(wire.SubjectDemand, func(m *nats.Msg) {
 			var r wire.DemandReport
 			if proto.Unmarshal(m.Data, &r) == nil {
@@ -294,7 +294,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 			}
 		})
 		_, err2 := bus.Subscribe(wire.SubjectCoordinationChanged, func(m *nats.Msg) {
-			var f wire.FactsChanged
+			var f wire.CoordinationChanged
 			if proto.Unmarshal(m.Data, &f) == nil {
 				stateChanges <- &f
 			}
@@ -359,7 +359,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 				RecordActivity: &wire.RecordActivity{Activities: []*wire.Activity{{Function: "f", AgeMs: 5000}}},
 			},
 		})
-		resp, err := client.Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
+		resp, err := client.Facts(t.Context(), connect.NewRequest(&wire.CoordinationRequest{}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -103,7 +103,7 @@ func (k *kubeQueue) expectStreamResponse(request *wire.StreamRequest, wantStatus
 
 func (k *kubeQueue) expectNameProblems(want string) {
 	k.t.Helper()
-	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
 	if err != nil {
 		k.t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func (c jobClients) change(client wireconnect.JobServiceClient, change *wire.Job
 // namesakes. The jobs of the namespace "vault" are private.
 func (c jobClients) publish(list string) {
 	list, isOld := strings.CutPrefix(list, "old:")
-	catalog := &wire.JobConfigure{Epoch: 1, NamespacesApart: true}
+	catalog := &wire.JobConfigure{Epoch: 1, IsolatesNamespaces: true}
 	rest := &wire.JobNamespaces{Own: "sys"}
 	seen := map[string]bool{}
 	for qualified := range strings.FieldsSeq(list) {

@@ -34,8 +34,7 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 			}
 			return resp.Msg.GetResults()[0]
 		}
-		// Epoch is the scaler's leadership term. NamespacesApart isolates the namespaces from each other.
-		setup := &wire.JobConfigure{Epoch: 1, NamespacesApart: true}
+		setup := &wire.JobConfigure{Epoch: 1, IsolatesNamespaces: true}
 		for name, visibility := range map[string]job.Visibility{"private": job.Private, "public": job.Public} {
 			configuration, err := json.Marshal(job.Configuration{Image: "i", Visibility: visibility})
 			if err != nil {
@@ -47,9 +46,9 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 		const internal = wire.CallerKind_CALLER_KIND_INTERNAL
 		const preloadEnv = `,"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]`
 		// A JobNeighbor names the namespaces in which the caller is internal. For jobs of any other namespace,
-		// Elsewhere replaces the request's CallerKind. OUTSIDE means an external caller.
+		// KindElsewhere replaces the request's CallerKind. OUTSIDE means an external caller.
 		callerIn := func(namespace string) *wire.JobNeighbor {
-			return &wire.JobNeighbor{Namespaces: []string{namespace}, Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
+			return &wire.JobNeighbor{Namespaces: []string{namespace}, KindElsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
 		}
 		for _, c := range []struct {
 			callerNamespace, job, environment string
@@ -128,7 +127,7 @@ func TestOnlyInternalCallersManageRunsOfRemovedJob(t *testing.T) {
 			return resp.Msg.GetResults()[0].GetCode() == wire.Code_CODE_OK
 		}
 		configure := func(jobs ...*wire.JobConfiguration) bool {
-			catalog := &wire.JobConfigure{Epoch: 1, NamespacesApart: true, Jobs: jobs}
+			catalog := &wire.JobConfigure{Epoch: 1, IsolatesNamespaces: true, Jobs: jobs}
 			return apply("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: catalog}})
 		}
 		id := newID()
@@ -213,7 +212,7 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 			// Queued is the maximum number of queued runs to list per job. Read names the runs whose request
 			// bodies the scaler already has; they are listed without them.
 			resp, err := clientAs("scaler").Work(t.Context(),
-				connect.NewRequest(&wire.JobWorkRequest{Queued: 100, Read: receivedRunIDs}))
+				connect.NewRequest(&wire.JobWorkRequest{Queued: 100, CachedRuns: receivedRunIDs}))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -172,9 +172,7 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 		}
 		c.submitCall(client, "g") // stays queued, because g has no replica
 		c.eventually("the demand has the dead calls and the age of the others", func() bool {
-			// Demand reports the calls per function. WithTrouble adds the dead letter count and the age of the
-			// oldest call.
-			report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+			report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
 			byFunction := map[string]*wire.FunctionDemand{}
 			for _, d := range report.Msg.GetFunctions() {
 				byFunction[d.GetFunction()] = d
@@ -182,7 +180,7 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 			return err == nil && byFunction["f"].GetDead() == 2 && byFunction["f"].GetOldestMs() == 0 &&
 				byFunction["g"].GetDead() == 0 && byFunction["g"].GetOldestMs() > 0
 		})
-		// Scalers, which set replica counts from the demand, ask without WithTrouble. They must be told only
+		// Scalers, which set replica counts from the demand, ask without WithHealth. They must be told only
 		// about g.
 		if report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{})); err != nil ||
 			len(report.Msg.GetFunctions()) != 1 {

@@ -112,8 +112,7 @@ func (k *kubeQueue) expectDelivery(id []byte, name, workload string, status uint
 // scaler does not watch. Both arguments are comma-separated lists.
 func (k *kubeQueue) expectFunctionsWithCalls(functions, unwatched string) {
 	k.t.Helper()
-	// WithTrouble adds health data to the report.
-	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -316,8 +315,7 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 					t.Fatal(err)
 				}
 				result = response.Msg
-				// NotNow holds the reason for a temporary refusal.
-				return result.GetNotNow() == ""
+				return result.GetRetryReason() == ""
 			})
 			// WORKER_VERDICT_WORKLOAD refuses a worker because a workload has its name.
 			if got := result.GetVerdicts()[0] == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD; got != refused {

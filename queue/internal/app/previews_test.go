@@ -376,7 +376,7 @@ func TestOperatorErasesOnlyAnUnusedNamespace(t *testing.T) {
 		}
 		expectLeftovers := func(want ...string) {
 			t.Helper()
-			report, err := q.client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+			report, err := q.client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
 			if err != nil || !slices.Equal(report.Msg.GetLeftoverNamespaces(), want) {
 				t.Errorf("Demand() = %v, %v, want the leftovers %q", report, err, want)
 			}

@@ -272,7 +272,7 @@ func TestLimitsAreReportedUntilAMinuteAfterTheLastRefusal(t *testing.T) {
 				}
 				expect := func(when string, used uint64, hasRefused bool) {
 					t.Helper()
-					report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+					report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -331,7 +331,7 @@ func TestRefusedUploadIsReported(t *testing.T) {
 				if r := c.submit(client, op)[0]; r.GetLimit() != want.GetLimit() || r.GetReason() != want.GetQuota() {
 					t.Errorf("result of an upload by %v = %v, want %v and %v", callerKind, r, want.GetLimit(), want.GetQuota())
 				}
-				report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
+				report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -32,7 +32,7 @@ func TestRPCsAreRestrictedByRole(t *testing.T) {
 			}
 		}
 		if _, err := c.clientAs("nobody", leader).Facts(t.Context(),
-			connect.NewRequest(&wire.FactsRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
+			connect.NewRequest(&wire.CoordinationRequest{})); connect.CodeOf(err) != connect.CodeUnauthenticated {
 			t.Errorf("an unknown token reads the cluster facts: %v", err)
 		}
 	})
@@ -106,7 +106,7 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 		if r := c.submit(scaler, closeSession(session, "guessed"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 			t.Errorf("a scaler closes another's session: %v", r)
 		}
-		facts, err := edge.Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
+		facts, err := edge.Facts(t.Context(), connect.NewRequest(&wire.CoordinationRequest{}))
 		if err != nil {
 			t.Fatal(err)
 		}

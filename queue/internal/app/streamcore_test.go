@@ -242,13 +242,13 @@ func (c *cluster) putInNamespace(name, namespace string, subscribes bool) {
 	c.functionTableVersion++
 	functionTable := c.waitForLeader().functionTable
 	functionTable.Apply(&wire.FunctionRecord{
-		Name:          name,
-		Namespace:     namespace,
-		OwnNamespace:  "slimfaas",
-		Specification: function.Encode(spec),
-		Version:       &wire.Version{Epoch: 1, Seq: c.functionTableVersion},
-		Wanted:        1,
-		ListsStreams:  true,
+		Name:            name,
+		Namespace:       namespace,
+		OwnNamespace:    "slimfaas",
+		Specification:   function.Encode(spec),
+		Version:         &wire.Version{Epoch: 1, Seq: c.functionTableVersion},
+		DesiredReplicas: 1,
+		ListsStreams:    true,
 		Replicas: []*wire.Replica{{
 			Name: namespace + "-0", Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
 		}},

@@ -60,9 +60,9 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	fits := func() (fits bool) {
 		s.viewState(func(state *datafsm.State) {
 			prepared.storeCapacityBytes = s.capacityBytes(state.UsedBytes())
-			// Only dry runs (Trial) and writes that carry their body in the command are checked here. All
+			// Only dry runs and writes that carry their body in the command are checked here. All
 			// others, such as files uploaded earlier in parts, are left to the state machine.
-			fits = (!hasBody && !r.GetTrial()) || state.FitsQuota(write, prepared.contentBytes, prepared.storeCapacityBytes)
+			fits = (!hasBody && !r.GetDryRun()) || state.FitsQuota(write, prepared.contentBytes, prepared.storeCapacityBytes)
 		})
 		return fits
 	}
@@ -83,7 +83,7 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	return prepared, err
 }
 
-// serveDryRun responds with whether a write would be accepted (DataRequest.Trial), so that an edge (the
+// serveDryRun responds with whether a write would be accepted, so that an edge (the
 // reverse proxy) can ask before it uploads the parts of a large file.
 func (r *dataRequest) serveDryRun(readBarrier func() error) error {
 	if err := readBarrier(); err != nil {

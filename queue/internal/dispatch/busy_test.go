@@ -261,8 +261,7 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	}
 	// The demand is what the queue reports to the scaler about a function's calls.
 	demand := fx.assigner.demandSnapshot(fx.now)[0]
-	// AtOnce is the concurrency limit after throttling.
-	if got := demand.GetAtOnce(); got != 1 {
+	if got := demand.GetThrottledLimit(); got != 1 {
 		t.Errorf("AtOnce = %d, want 1", got)
 	}
 	if got := demand.GetBusyStatus(); got != 503 {

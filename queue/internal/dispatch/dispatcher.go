@@ -344,8 +344,8 @@ func (d *Dispatcher) runHintPublisher(ctx context.Context, a *assigner) {
 			overrideOrLockIndex, a.overrideOrLockChangedIndex = a.overrideOrLockChangedIndex, 0
 			jobsIndex, a.jobsChangedIndex = a.jobsChangedIndex, 0
 		})
-		if overrideOrLockIndex > 0 { // FactsChanged announces a change to overrides or locks
-			d.publish(wire.SubjectCoordinationChanged, &wire.FactsChanged{Index: overrideOrLockIndex})
+		if overrideOrLockIndex > 0 {
+			d.publish(wire.SubjectCoordinationChanged, &wire.CoordinationChanged{Index: overrideOrLockIndex})
 		}
 		if jobsIndex > 0 {
 			d.publish(wire.SubjectJobs, &wire.JobsChanged{Index: jobsIndex})

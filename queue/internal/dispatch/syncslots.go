@@ -170,7 +170,7 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 		return
 	}
 	a.syncSlots.version++
-	// A SlotOrder is a slot assignment: it tells an edge its new number of slots (Given) in each listed pool.
+	// A SlotOrder is a slot assignment: it tells an edge its new number of slots in each listed pool.
 	assignmentsBySession := map[uint64]*wire.SlotOrder{}
 	for _, name := range functions {
 		pools := a.syncSlots.poolsByFunction[name]
@@ -211,7 +211,7 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 					Function: name,
 					Replica:  key.replica,
 					Instance: key.instance,
-					Given:    grant.Slots,
+					Granted:  grant.Slots,
 				})
 			}
 			if !rotateAt.IsZero() && (a.syncSlots.nextRotationAt.IsZero() || rotateAt.Before(a.syncSlots.nextRotationAt)) {

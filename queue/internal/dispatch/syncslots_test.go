@@ -46,7 +46,7 @@ func (fx *fixture) takeSlotGrants(s *session) (text string, version uint64) {
 	s.stream.outbox = nil
 	for _, item := range outbox {
 		for _, share := range item.message.GetSlots().GetShares() {
-			text += fmt.Sprintf("%s/%s:%d ", share.GetFunction(), share.GetReplica(), share.GetGiven())
+			text += fmt.Sprintf("%s/%s:%d ", share.GetFunction(), share.GetReplica(), share.GetGranted())
 		}
 		version = max(version, item.message.GetSlots().GetVersion())
 	}

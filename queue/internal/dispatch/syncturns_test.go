@@ -21,7 +21,7 @@ type contendingEdge struct {
 func (e *contendingEdge) exchangeSlots(fx *fixture, pools []string) {
 	for _, item := range e.stream.outbox {
 		for _, share := range item.message.GetSlots().GetShares() {
-			e.granted[share.GetReplica()] = share.GetGiven()
+			e.granted[share.GetReplica()] = share.GetGranted()
 			e.version = item.message.GetSlots().GetVersion()
 		}
 	}

@@ -179,7 +179,7 @@ func (q *functionQueue) configuredReplicaLimit() int {
 	return max(1, q.Spec.NumberParallelRequestPerPod)
 }
 
-// addThrottleInfo adds the function's effective concurrency limit (AtOnce) and its latest busy response to
+// addThrottleInfo adds the function's effective concurrency limit and its latest busy response to
 // demand, the report for the scalers, if throttling has lowered the limit below the configured one.
 func (q *functionQueue) addThrottleInfo(demand *wire.FunctionDemand, now time.Time) {
 	if len(q.throttles) == 0 || q.Spec == nil {
@@ -200,7 +200,7 @@ func (q *functionQueue) addThrottleInfo(demand *wire.FunctionDemand, now time.Ti
 		}
 	}
 	if lastBusy != nil && effectiveLimit < max(1, q.Spec.NumberParallelRequest) {
-		demand.AtOnce, demand.BusyStatus = uint32(effectiveLimit), lastBusy.lastBusyStatus
+		demand.ThrottledLimit, demand.BusyStatus = uint32(effectiveLimit), lastBusy.lastBusyStatus
 		demand.BusyAgoMs = uint64(max(now.Sub(lastBusy.lastBusyAt), 0).Milliseconds())
 	}
 }

@@ -41,7 +41,7 @@ func (q *statsQueue) ReadState(_ context.Context, read func(*fsm.Machine)) error
 // report applies a report with one call and one cold start of each duration.
 func (q *statsQueue) report(function string, keepHistograms bool, durations ...time.Duration) {
 	q.index++
-	report := &wire.StatsReport{Sender: q.index % 3, Sequence: q.index, Room: 1 << 30, KeepHistograms: keepHistograms}
+	report := &wire.StatsReport{Sender: q.index % 3, Sequence: q.index, CapacityBytes: 1 << 30, KeepHistograms: keepHistograms}
 	for _, d := range durations {
 		var h histogram.Histogram
 		h[histogram.BucketOf(d)]++

@@ -297,7 +297,7 @@ func runSummary(run *wire.JobRun) *wire.JobRun {
 		Id:           run.GetId(),
 		Job:          run.GetJob(),
 		State:        run.GetState(),
-		Place:        run.GetPlace(),
+		Position:     run.GetPosition(),
 		QueuedUnixMs: run.GetQueuedUnixMs(),
 		BegunUnixMs:  run.GetBegunUnixMs(),
 		EndedUnixMs:  run.GetEndedUnixMs(),
@@ -349,8 +349,8 @@ func (s *Service) ListRuns(ctx context.Context, r *wire.ListJobRunsRequest) (*wi
 	return resp, nil
 }
 
-// compareRunOrder orders runs by their Place field, the sequence number that a run gets when it is accepted.
-func compareRunOrder(a, b *wire.JobRun) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) }
+// compareRunOrder orders runs as they were accepted.
+func compareRunOrder(a, b *wire.JobRun) int { return cmp.Compare(a.GetPosition(), b.GetPosition()) }
 
 func lastN(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(list)-n):] }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func TestNameMeansTheJobInTheCallersNamespace(t *testing.T) {
-	catalog := &wire.JobConfigure{NamespacesApart: true, Binding: &wire.JobBinding{OwnNamespace: "own"}}
+	catalog := &wire.JobConfigure{IsolatesNamespaces: true, Binding: &wire.JobBinding{OwnNamespace: "own"}}
 	for name := range strings.FieldsSeq("etl.prod etl.pr-1 payout.prod seed.pr-1 backup.own audit.prod !audit.pr-1") {
 		name, isPrivate := strings.CutPrefix(name, "!")
 		config := &wire.JobConfiguration{Namespace: job.NamespaceOf(nil, name), Configuration: []byte(`{"Visibility":"Public"}`)}

@@ -35,8 +35,7 @@ func (s *Service) principalOf(request interface {
 func (p principal) classifyForJob(
 	catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration,
 ) (kind wire.CallerKind, visible bool) {
-	// NamespacesApart means that namespaces are isolated from each other.
-	if p.namespaceScope == nil || !catalog.GetNamespacesApart() ||
+	if p.namespaceScope == nil || !catalog.GetIsolatesNamespaces() ||
 		(jobConfig != nil && slices.Contains(p.namespaceScope.GetNamespaces(), jobConfig.GetNamespace())) {
 		return p.kind, true
 	}
@@ -44,8 +43,8 @@ func (p principal) classifyForJob(
 	// returns the caller's kind for such jobs. GetLockedOut reports that the edge requires an API key from
 	// external callers and that this caller sent none.
 	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
-	if p.namespaceScope.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
-		kind = p.namespaceScope.GetElsewhere()
+	if p.namespaceScope.GetKindElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
+		kind = p.namespaceScope.GetKindElsewhere()
 	}
 	return kind, !p.namespaceScope.GetLockedOut()
 }

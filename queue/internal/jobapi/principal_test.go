@@ -24,13 +24,13 @@ func newTwoNamespaceCatalog(t *testing.T) *wire.JobConfigure {
 	for _, jobConfig := range catalog.GetJobs() {
 		jobConfig.Namespace = "team-" + jobConfig.GetName()[:1]
 	}
-	catalog.NamespacesApart = true // isolate the namespaces from each other
+	catalog.IsolatesNamespaces = true // isolate the namespaces from each other
 	return catalog
 }
 
 // Private jobs are visible only to internal callers. A caller that counts as internal because of its source
 // IP address does so only for the jobs of its own namespaces. A principal describes a caller by its kind and,
-// optionally, a JobNeighbor that lists those namespaces. JobNeighbor.Elsewhere is the caller's kind in all
+// optionally, a JobNeighbor that lists those namespaces. JobNeighbor.KindElsewhere is the caller's kind in all
 // other namespaces, and LockedOut denies it access there.
 func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	t.Parallel()
@@ -50,21 +50,21 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 		"an edge of an older release": {principal{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
 		"an anonymous caller":         {principal{kind: anonymousCaller}, false, false, false, true, anonymousCaller},
 		"a key holder":                {principal{kind: apiKeyCaller}, false, false, false, true, apiKeyCaller},
-		"a function": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller}), false, true, false,
+		"a function": {inTeamA(&wire.JobNeighbor{KindElsewhere: anonymousCaller}), false, true, false,
 			true, anonymousCaller},
-		"a function with a key": {inTeamA(&wire.JobNeighbor{Elsewhere: apiKeyCaller}), false, true, false,
+		"a function with a key": {inTeamA(&wire.JobNeighbor{KindElsewhere: apiKeyCaller}), false, true, false,
 			true, apiKeyCaller},
-		"a function without a required key": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}),
+		"a function without a required key": {inTeamA(&wire.JobNeighbor{KindElsewhere: anonymousCaller, LockedOut: true}),
 			false, true, false, false, anonymousCaller},
 		"a function with Elsewhere unset": {inTeamA(&wire.JobNeighbor{}), false, true, false, true, anonymousCaller},
-		"a function with shared trust": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true,
+		"a function with shared trust": {inTeamA(&wire.JobNeighbor{KindElsewhere: anonymousCaller, LockedOut: true}), true,
 			true, true, true, internalCaller},
 		"an internal address without a namespace": {principal{
 			kind:           internalCaller,
-			namespaceScope: &wire.JobNeighbor{Elsewhere: anonymousCaller},
+			namespaceScope: &wire.JobNeighbor{KindElsewhere: anonymousCaller},
 		}, false, false, false, true, anonymousCaller},
 	} {
-		catalog.NamespacesApart = !c.namespacesNotIsolated
+		catalog.IsolatesNamespaces = !c.namespacesNotIsolated
 		for job, want := range map[string]bool{
 			"a-private": c.seesPrivateA, "a-public": true, "b-private": c.seesPrivateB, "b-public": c.seesPublicB,
 		} {
@@ -92,7 +92,7 @@ func TestScheduleVisibility(t *testing.T) {
 	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
 	teamACaller := principal{
 		kind:           internalCaller,
-		namespaceScope: &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller},
+		namespaceScope: &wire.JobNeighbor{Namespaces: []string{"team-a"}, KindElsewhere: anonymousCaller},
 	}
 	for _, c := range []struct {
 		job           string

@@ -286,8 +286,7 @@ func schedulePermissions(sched *wire.JobSchedule) job.Caller {
 	return jobPermissionsOf(sched.GetCallerKind())
 }
 
-// schedulePage returns copies of as many leading schedules as fit into about maxSchedulePageBytes. Place is a
-// schedule's position in the order of acceptance.
+// schedulePage returns copies of as many leading schedules as fit into about maxSchedulePageBytes.
 func schedulePage(schedules []*wire.JobSchedule) (page []*wire.JobSchedule) {
 	for size := 0; len(page) < len(schedules) && size < maxSchedulePageBytes; {
 		sched := schedules[len(page)]
@@ -297,7 +296,7 @@ func schedulePage(schedules []*wire.JobSchedule) (page []*wire.JobSchedule) {
 			Job:        sched.GetJob(),
 			Schedule:   sched.GetSchedule(),
 			LastUnixMs: sched.GetLastUnixMs(),
-			Place:      sched.GetPlace(),
+			Position:   sched.GetPosition(),
 		})
 	}
 	return page

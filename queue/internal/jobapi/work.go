@@ -32,7 +32,7 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 		}
 		// An older scaler would start the runs of a job that it does not list in a namesake.
 		mayStart := func(name string) bool { return !needsShortNames || findJobConfig(state.Config(), name) != nil }
-		requestedIDs := r.GetAlso() // the field Also lists the runs that the scaler knows
+		requestedIDs := r.GetExistingRuns()
 		isKnownToScaler := make(map[raftcmd.ID]bool, len(requestedIDs))
 		for _, id := range requestedIDs {
 			if len(id) != len(raftcmd.ID{}) || isKnownToScaler[raftcmd.ID(id)] {
@@ -74,7 +74,7 @@ func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWo
 	slices.SortFunc(queued, func(a, b *wire.JobRun) int {
 		return cmp.Or(cmp.Compare(positions[a], positions[b]), compareRunOrder(a, b))
 	})
-	cachedIDs := r.GetRead() // the field Read lists the runs whose payload the scaler already has
+	cachedIDs := r.GetCachedRuns()
 	isCachedByScaler := make(map[string]bool, len(cachedIDs))
 	for _, id := range cachedIDs {
 		isCachedByScaler[string(id)] = true

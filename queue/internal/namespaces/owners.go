@@ -46,7 +46,7 @@ func newView(m *fsm.Machine, names *naming.Resolver, records []*functiontable.En
 	}
 	trustsOthers := func(e *functiontable.Entry) bool { return e.Record.GetTrustsOtherNamespaces() }
 	v.sharesWorkers = slices.ContainsFunc(records, trustsOthers)
-	if catalog := v.jobs.Config(); catalog != nil && !catalog.GetNamespacesApart() {
+	if catalog := v.jobs.Config(); catalog != nil && !catalog.GetIsolatesNamespaces() {
 		v.sharesWorkers = true
 	}
 	return v

@@ -60,7 +60,7 @@ func (s *Server) addBlockedKeys(demands map[string]*wire.FunctionDemand) {
 		holders[i] = keys[i].Holder
 	}
 	for i, holder := range s.toWireCallsWithPreview(holders) {
-		holder.Beginning = methodAndPath(holder.GetBeginning())
+		holder.RequestPrefix = methodAndPath(holder.GetRequestPrefix())
 		holder.LastResponse = ""
 		if d := demands[holder.GetFunction()]; d != nil {
 			d.BlockedKeys = append(d.BlockedKeys, &wire.BlockedKey{

@@ -76,8 +76,7 @@ func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 		remainingBytes -= int(c.PayloadSize)
 		if remainingBytes >= 0 {
 			request := s.loadRequest(c)
-			// Beginning is the preview: the first bytes of the encoded request.
-			wireCalls[i].Beginning = request[:min(len(request), requestPreviewBytes)]
+			wireCalls[i].RequestPrefix = request[:min(len(request), requestPreviewBytes)]
 			wireCalls[i].OrderingKey = orderingKeyText(c, request)
 			text, bytesRead := s.loadLastResponse(c)
 			wireCalls[i].LastResponse = text

@@ -42,9 +42,7 @@ func (l leaderAPI) StatsUnavailableReason() string {
 // Backlog implements httpapi.Queue.
 func (l leaderAPI) Backlog() *backlog.History { return l.config.Backlog }
 
-// HandIn is the RPC with which an edge or a scaler submits a report for the usage statistics. In the
-// response, BeginAnew tells the sender that the queue has lost its earlier reports, so it must start again
-// with its full state.
+// HandIn is the RPC with which an edge or a scaler submits a report for the usage statistics.
 func (s *Server) HandIn(
 	ctx context.Context, r *connect.Request[wire.StatsReport],
 ) (*connect.Response[wire.StatsReceipt], error) {
@@ -58,16 +56,16 @@ func (s *Server) HandIn(
 	}); err != nil {
 		return nil, err
 	}
-	// The leader, not the sender, sets Room, the storage budget in bytes, so that every node applies the same
-	// one. With 0, the state machine deletes all statistics.
-	report.Room = s.statsBudgetBytes()
-	if report.Room == 0 {
+	// The leader, not the sender, sets the capacity, so that every node applies the same one. With 0, the state machine
+	// deletes all statistics.
+	report.CapacityBytes = s.statsBudgetBytes()
+	if report.CapacityBytes == 0 {
 		report.Entries = nil
 		// There is nothing to delete. Write nothing, so that releases without statistics can still read the
 		// Raft log. The report is discarded, so the sender must start again, unless statistics are turned
 		// off.
 		if hasNoStats {
-			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.MaxStatsBytes > 0}), nil
+			return connect.NewResponse(&wire.StatsReceipt{NeedsFullState: s.config.MaxStatsBytes > 0}), nil
 		}
 	}
 	report.KeepHistograms = true
@@ -83,12 +81,13 @@ func (s *Server) HandIn(
 	if err != nil {
 		return nil, s.toRPCError(err)
 	}
-	if report.Room == 0 { // operators wait for this line before they downgrade to a release without statistics
+	if report.CapacityBytes == 0 { // operators wait for this line before they downgrade to a release without statistics
 		s.config.Log.Info("statistics deleted", "reason", leaderAPI{s}.StatsUnavailableReason())
 	}
 	// Stale means that the report is from a scaler other than the one whose state the statistics hold, so the
 	// sender must send its full state.
-	return connect.NewResponse(&wire.StatsReceipt{BeginAnew: results[0].Code == fsm.Stale || report.Room == 0}), nil
+	needsFullState := results[0].Code == fsm.Stale || report.CapacityBytes == 0
+	return connect.NewResponse(&wire.StatsReceipt{NeedsFullState: needsFullState}), nil
 }
 
 func validateStatsReport(role string, report *wire.StatsReport) error {

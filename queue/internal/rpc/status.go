@@ -17,13 +17,11 @@ import (
 // it holds the queue's lock or a Kubernetes Lease.
 const leadingScalerTTL = 2 * wire.HeartbeatInterval
 
-// Facts is the RPC that returns the coordination state: a consistent snapshot of the sessions, the locks, the
-// time of each function's last activity, and the manual scale overrides. A session is the queue's record of
-// one process, either an edge (a proxy node) or a scaler (which starts and stops replicas). The names of the
-// RPC and its messages are fixed by the wire protocol.
+// Facts is the RPC that returns the coordination state: a consistent snapshot of the sessions, the locks, the time of
+// each function's last activity, and the manual scale overrides.
 func (s *Server) Facts(
-	ctx context.Context, r *connect.Request[wire.FactsRequest],
-) (*connect.Response[wire.FactsResponse], error) {
+	ctx context.Context, r *connect.Request[wire.CoordinationRequest],
+) (*connect.Response[wire.CoordinationState], error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	// ReadBarrier confirms the leadership and waits until all committed entries are applied.
@@ -33,7 +31,7 @@ func (s *Server) Facts(
 		}
 	}
 	role := httpserver.CallerRole(ctx)
-	resp := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
+	resp := &wire.CoordinationState{NowUnixMs: time.Now().UnixMilli()}
 	s.config.Node.View(func(m *fsm.Machine) {
 		resp.AppliedIndex = m.AppliedIndex()
 		for _, override := range m.Overrides() {
@@ -99,7 +97,7 @@ func (s *Server) Demand(
 	}
 	seenAt := s.leadingScalerSeenAt.Load()
 	report.HasLeadingScaler = seenAt != nil && time.Since(*seenAt) < leadingScalerTTL
-	if r.Msg.GetWithTrouble() { // WithTrouble asks for the details that health checks need
+	if r.Msg.GetWithHealth() {
 		s.addHealthDetails(report)
 	}
 	return connect.NewResponse(report), nil

@@ -24,7 +24,7 @@ import (
 // orchestrator runs.
 //
 // The response has one verdict per join, which accepts or refuses it. If a join's verdict is left at zero,
-// the worker must retry later, and the response's NotNow field gives the reason.
+// the worker must retry later, and the response's RetryReason gives the reason.
 func (s *Server) ChangeWorkers(
 	ctx context.Context, r *connect.Request[wire.ChangeWorkersRequest],
 ) (*connect.Response[wire.ChangeWorkersResponse], error) {
@@ -55,7 +55,7 @@ func (s *Server) ChangeWorkers(
 			// For a join, the state machine returns its verdict in the Count field.
 			plan.response.Verdicts[plan.joinIndexes[i]] = wire.WorkerVerdict(result.Count)
 			if result.Code != fsm.OK {
-				plan.response.NotNow = result.Detail
+				plan.response.RetryReason = result.Detail
 			}
 			name := change.GetJoins()[plan.joinIndexes[i]].GetFunction().GetName()
 			e, ok := s.config.Names.WorkloadOf(name)
@@ -119,14 +119,14 @@ func (p *workerPlan) build(m *fsm.Machine, d streams.Directory, change *wire.Cha
 	for i, j := range change.GetJoins() {
 		registered, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
 		if reason := p.nameWorker(state, j); reason != "" {
-			p.response.NotNow = reason
+			p.response.RetryReason = reason
 			continue
 		}
 		p.response.Names[i] = f.GetName()
 		isNameTaken := p.server.isWorkloadName(f.GetName())
 		isWorkerName := state.HasFunction(f.GetName())
 		isNewName := !isWorkerName || state.IsReserved(f.GetName())
-		j.CallsWait = p.isClosedTo(m, f) // the state machine then keeps a worker's name in its namespace
+		j.HasStoredState = p.isClosedTo(m, f) // the state machine then keeps a worker's name in its namespace
 		// A workload in the namespace SlimFaas runs in keeps its bare name reserved, even while the function
 		// table lists it as name.namespace.
 		isNameTaken = isNameTaken || (isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName()))
@@ -137,7 +137,7 @@ func (p *workerPlan) build(m *fsm.Machine, d streams.Directory, change *wire.Cha
 			// already registered in this session: the join only updates the worker's status, so it needs no
 			// checks
 		case retryReason != "":
-			p.response.NotNow = retryReason
+			p.response.RetryReason = retryReason
 			continue
 		case isNameTaken:
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD // refused: a workload has the name
@@ -145,21 +145,21 @@ func (p *workerPlan) build(m *fsm.Machine, d streams.Directory, change *wire.Cha
 		case !isWorkerName && workerfsm.HasStoredCalls(m, f.GetName()):
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
 			// Refused: the worker would receive the calls that a removed workload left under this name.
-			p.response.NotNow = "a workload's calls are stored under this name"
+			p.response.RetryReason = "a workload's calls are stored under this name"
 			continue
-		case !isWorkerName && j.GetCallsWait():
+		case !isWorkerName && j.GetHasStoredState():
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE
 			continue
 		case isNewName && p.server.workerNames.isOverDepartedNameQuota(workerfsm.QuotaOwner(f)):
 			// A departed name is a function name whose workers have all left. Such names are limited for each
 			// owner: an API key's owner, all external workers together, or a namespace.
-			p.response.NotNow = "too many names of disconnected workers have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
+			p.response.RetryReason = "too many names of disconnected workers have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
 			continue
 		case hasStreamConflict:
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STREAM_CONFLICT
 			continue
 		case streamRetryReason != "":
-			p.response.NotNow = streamRetryReason
+			p.response.RetryReason = streamRetryReason
 			continue
 		}
 		j.Worker.Session = p.session

@@ -115,10 +115,10 @@ func (s *Server) AwaitWorkerStreams(
 				hasConflict, _ = s.checkWorkerStreams(m, d, f, entry.Record.GetNamespace())
 			})
 		}
-		resp = &wire.AwaitWorkerStreamsResponse{NotNow: "the worker's subscriptions have not started yet"}
+		resp = &wire.AwaitWorkerStreamsResponse{RetryReason: "the worker's subscriptions have not started yet"}
 		for _, refusal := range s.config.Streams.AllRefusals() {
 			if refusal.Function == f.GetName() && !spec.JoinsStreamsOnly {
-				resp.NotNow = refusal.Reason
+				resp.RetryReason = refusal.Reason
 			}
 		}
 		if hasConflict {

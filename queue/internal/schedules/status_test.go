@@ -118,7 +118,7 @@ func waitingForDependency() *wire.FunctionRecord {
 
 func starting() *wire.FunctionRecord {
 	return &wire.FunctionRecord{
-		Wanted: 1,
+		DesiredReplicas: 1,
 		Replicas: []*wire.Replica{
 			{Name: "shop-0", State: wire.ReplicaState_REPLICA_STATE_STARTING, Detail: "its port is closed"},
 		},
@@ -184,7 +184,7 @@ func TestSlowScheduleIsNotFailing(t *testing.T) {
 			f.at("7h34m").expect("")
 		}},
 		"a slow dependency": {hourly, func(f *fixture) {
-			f.setDependency(&wire.FunctionRecord{Wanted: 1})
+			f.setDependency(&wire.FunctionRecord{DesiredReplicas: 1})
 			f.at("1h").set(hourly, waitingForDependency())
 			f.at("1h20m").expect("")
 			f.set(hourly, &wire.FunctionRecord{})
@@ -284,7 +284,7 @@ func TestStoppedScheduleIsFailing(t *testing.T) {
 			f.at("1h5m1s").expect(": exceeded quota")
 		}},
 		"a dependency that has failed": {hourly, func(f *fixture) {
-			f.setDependency(&wire.FunctionRecord{Wanted: 1, LastFailedStart: &wire.FailedStart{}})
+			f.setDependency(&wire.FunctionRecord{DesiredReplicas: 1, LastFailedStart: &wire.FailedStart{}})
 			f.at("1h").set(hourly, waitingForDependency())
 			f.at("1h6m").expect(": it waits for db")
 		}},

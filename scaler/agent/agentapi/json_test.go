@@ -18,18 +18,18 @@ import (
 func TestMessageJSONIsStable(t *testing.T) {
 	t.Parallel()
 	replica := wire.LocalReplica{
-		Name:       "fn-shop-0",
-		Instance:   "1-42",
-		PID:        42,
-		Host:       "127.0.0.1",
-		Port:       8080,
-		PortReason: "why",
-		State:      wire.LocalReady,
-		Detail:     "detail",
-		HealthPath: "/health",
-		WasReady:   true,
-		Unplaced:   true,
-		Health: &function.Health{
+		Name:          "fn-shop-0",
+		Instance:      "1-42",
+		PID:           42,
+		Host:          "127.0.0.1",
+		Port:          8080,
+		PortReason:    "why",
+		State:         wire.LocalReady,
+		Detail:        "detail",
+		HealthPath:    "/health",
+		WasReady:      true,
+		Unschedulable: true,
+		ReadinessProbe: &function.Health{
 			Path:             "/health",
 			Headers:          map[string]string{"A": "b"},
 			Contains:         "ok",
@@ -42,17 +42,17 @@ func TestMessageJSONIsStable(t *testing.T) {
 		},
 	}
 	workload := wire.LocalWorkload{
-		Name:          "shop",
-		Namespace:     "test",
-		Annotations:   map[string]string{"SlimFaas/Function": "true"},
-		Wanted:        1,
-		Revision:      7,
-		Fixed:         true,
-		StoppedByUser: true,
-		Finished:      true,
-		Problems:      []string{"problem"},
-		Warnings:      []string{"warning"},
-		Replicas:      []wire.LocalReplica{replica},
+		Name:              "shop",
+		Namespace:         "test",
+		Annotations:       map[string]string{"SlimFaas/Function": "true"},
+		DesiredReplicas:   1,
+		Revision:          7,
+		ExternallyManaged: true,
+		StoppedByUser:     true,
+		RanToCompletion:   true,
+		SetupErrors:       []string{"problem"},
+		DriverWarnings:    []string{"warning"},
+		Replicas:          []wire.LocalReplica{replica},
 	}
 	component := wire.LocalComponent{Name: "edge-0", PID: 41, Alive: true}
 	job := wire.LocalJob{Name: "report", Namespace: "test", Configuration: []byte(`{}`), Problems: []string{"problem"}}
@@ -85,7 +85,7 @@ func TestMessageJSONIsStable(t *testing.T) {
 		},
 		wire.LocalScale{Function: "shop", Replicas: 2, Victims: []string{"fn-shop-0"}, Epoch: 3, IfRevision: 7},
 		wire.LocalWake{Function: "shop", IfRevision: 7},
-		wire.LocalScaled{Wanted: 2, Revision: 8, Error: "error"},
+		wire.LocalScaled{DesiredReplicas: 2, Revision: 8, Error: "error"},
 		wire.LocalStatus{
 			Name:       "stack",
 			URL:        "http://127.0.0.1:1",

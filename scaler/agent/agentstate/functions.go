@@ -37,13 +37,13 @@ func NewFunctions(log *slog.Logger, lastRevision uint64) *Functions {
 
 // Publish records the complete state of a function and reports whether it changed. Watchers are notified only
 // of changes. Publish sets state.Revision to the revision of the event that last changed the desired replica
-// count, state.Wanted. The caller must not modify the state's maps and slices afterwards.
+// count. The caller must not modify the state's maps and slices afterwards.
 func (f *Functions) Publish(state wire.LocalWorkload) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	oldState, exists := f.workloads[state.Name]
 	state.Revision = oldState.Revision
-	if !exists || state.Wanted != oldState.Wanted {
+	if !exists || state.DesiredReplicas != oldState.DesiredReplicas {
 		state.Revision = f.lastRevision + 1
 	} else if reflect.DeepEqual(state, oldState) {
 		return false
@@ -121,7 +121,7 @@ func (f *Functions) Components() []wire.LocalComponent {
 // rejected.
 func (f *Functions) ScaleResponse(name string) wire.LocalScaled {
 	state := f.Workload(name)
-	return wire.LocalScaled{Wanted: state.Wanted, Revision: state.Revision}
+	return wire.LocalScaled{DesiredReplicas: state.DesiredReplicas, Revision: state.Revision}
 }
 
 // AdmitScale validates a scale request. It rejects one from a deposed leader, whose epoch (leadership term)
@@ -141,13 +141,13 @@ func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err err
 	case request.Replicas < 0 || request.Replicas > maxReplicas:
 		return false, fmt.Errorf("scaling %s to %d replicas: %w: 0–%d",
 			request.Function, request.Replicas, agentapi.ErrInvalid, maxReplicas)
-	case state.Fixed: // the replica count is fixed at one, because the user runs that replica under a debugger
+	case state.ExternallyManaged: // the user runs its one replica under a debugger
 		return false, fmt.Errorf("scaling %s: %w: debugUrl gives it one replica that is never scaled",
 			request.Function, agentapi.ErrInvalid)
 	case request.IfRevision != state.Revision:
 		return false, revisionConflictError("scaling", state, request.IfRevision)
 	}
-	return request.Replicas != state.Wanted, nil
+	return request.Replicas != state.DesiredReplicas, nil
 }
 
 // AdmitWake checks a wake request against the function's revision. mustStart reports whether the agent must
@@ -159,7 +159,7 @@ func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error
 	switch {
 	case !exists:
 		return false, fmt.Errorf("waking %q: %w", request.Function, agentapi.ErrUnknownFunction)
-	case state.Wanted > 0:
+	case state.DesiredReplicas > 0:
 		return false, nil
 	// IfRevision is the revision that the request expects the function to have; 0 accepts any.
 	case request.IfRevision != 0 && request.IfRevision != state.Revision:

@@ -17,13 +17,13 @@ func TestFunctionsWatchSendsStateThenChanges(t *testing.T) {
 	w := f.Watch()
 	// "part" is the event type for a SlimFaas component.
 	expectEvents(t, w, "103 workload a", "103 workload b", "103 part", "103 synced")
-	if f.Publish(wire.LocalWorkload{Name: "a"}) || !f.Publish(wire.LocalWorkload{Name: "a", Finished: true}) {
+	if f.Publish(wire.LocalWorkload{Name: "a"}) || !f.Publish(wire.LocalWorkload{Name: "a", RanToCompletion: true}) {
 		t.Error("Publish must report true only for a changed state")
 	}
 	f.Delete("b")
 	f.Delete("b")
 	expectEvents(t, w, "104 workload a", "105 deleted b")
-	if all := f.Workloads(); len(all) != 1 || !all[0].Finished || len(f.Components()) != 1 || f.Revision() != 105 {
+	if all := f.Workloads(); len(all) != 1 || !all[0].RanToCompletion || len(f.Components()) != 1 || f.Revision() != 105 {
 		t.Errorf("at revision %d the ledger has %+v and %+v", f.Revision(), all, f.Components())
 	}
 }
@@ -35,13 +35,14 @@ func TestFunctionRevisionChangesOnlyWithWanted(t *testing.T) {
 		t.Helper()
 		state.Name = "a"
 		f.Publish(state)
-		if got := f.ScaleResponse("a"); got != (wire.LocalScaled{Wanted: state.Wanted, Revision: revision}) {
+		want := wire.LocalScaled{DesiredReplicas: state.DesiredReplicas, Revision: revision}
+		if got := f.ScaleResponse("a"); got != want {
 			t.Errorf("after %+v: got %+v, want revision %d", state, got, revision)
 		}
 	}
 	publish(wire.LocalWorkload{}, 1)
-	publish(wire.LocalWorkload{Wanted: 1}, 2)
-	publish(wire.LocalWorkload{Wanted: 1, Replicas: []wire.LocalReplica{{Name: "a-0"}}}, 2)
+	publish(wire.LocalWorkload{DesiredReplicas: 1}, 2)
+	publish(wire.LocalWorkload{DesiredReplicas: 1, Replicas: []wire.LocalReplica{{Name: "a-0"}}}, 2)
 	publish(wire.LocalWorkload{}, 4)
 	f.Delete("a")
 	publish(wire.LocalWorkload{}, 6) // a request for the deleted function must not match the new one
@@ -52,8 +53,8 @@ func TestFunctionRevisionChangesOnlyWithWanted(t *testing.T) {
 func newFunctionsFixture() *Functions {
 	f := NewFunctions(discardLog, 0)
 	f.Publish(wire.LocalWorkload{Name: "asleep"})
-	f.Publish(wire.LocalWorkload{Name: "awake", Wanted: 2})
-	f.Publish(wire.LocalWorkload{Name: "fixed", Wanted: 1, Fixed: true})
+	f.Publish(wire.LocalWorkload{Name: "awake", DesiredReplicas: 2})
+	f.Publish(wire.LocalWorkload{Name: "fixed", DesiredReplicas: 1, ExternallyManaged: true})
 	return f
 }
 

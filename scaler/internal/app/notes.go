@@ -36,14 +36,15 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 	}
 	functions := a.workloads.Snapshot().Functions
 	for _, name := range slices.Sorted(maps.Keys(functions)) {
-		if f := functions[name]; f.HoldReason != "" && f.DesiredReplicas == 0 { // once woken, it is reported as not ready
+		// Once woken, it is reported as not ready.
+		if f := functions[name]; f.HeldByDeployment != "" && f.DesiredReplicas == 0 {
 			add(&wire.StatusNote{
 				Kind:     wire.NoteKind_NOTE_KIND_CANNOT_WAKE,
 				Function: name,
-				Detail:   f.HoldReason,
+				Detail:   f.HeldByDeployment,
 			})
 		}
-		if !functions[name].KeptStoppedSince.IsZero() {
+		if !functions[name].KeptStoppedSince().IsZero() {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_STOPPED_BY_USER, Function: name})
 		}
 		if container := functions[name].RegularlyKilled; container != "" {

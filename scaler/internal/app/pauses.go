@@ -74,7 +74,7 @@ func (a *App) waitForPauseChange(ctx context.Context) {
 // readPauses reads the pauses from the queue's leader. A scaler that starts while the queue has no majority takes
 // them from any node instead, so that it can still wake functions.
 func (a *App) readPauses(ctx context.Context, allowStale bool) error {
-	read := func(readOverrides func(context.Context) (*wire.FactsResponse, error), readAt time.Time) error {
+	read := func(readOverrides func(context.Context) (*wire.CoordinationState, error), readAt time.Time) error {
 		ctx, cancel := context.WithTimeout(ctx, pausesReadTimeout)
 		defer cancel()
 		response, err := readOverrides(ctx)

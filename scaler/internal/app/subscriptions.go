@@ -142,8 +142,8 @@ func (q queueAdapter) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, erro
 	return q.client.Do(ctx, op)
 }
 
-func (q queueAdapter) Facts(ctx context.Context) (*wire.FactsResponse, error) {
-	return q.client.Facts(ctx)
+func (q queueAdapter) CoordinationState(ctx context.Context) (*wire.CoordinationState, error) {
+	return q.client.CoordinationState(ctx)
 }
 
 func (q queueAdapter) Demand(ctx context.Context) (*wire.DemandReport, error) {

@@ -73,9 +73,9 @@ type Bus interface {
 type Queue interface {
 	// Do carries out one operation.
 	Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error)
-	// Facts reads the queue's state: sessions, the stored activity times and the operators' overrides,
+	// CoordinationState reads the queue's state: sessions, the stored activity times and the operators' overrides,
 	// linearizably.
-	Facts(ctx context.Context) (*wire.FactsResponse, error)
+	CoordinationState(ctx context.Context) (*wire.CoordinationState, error)
 	// Demand reads the call counts of all functions from the queue's leader.
 	Demand(ctx context.Context) (*wire.DemandReport, error)
 }

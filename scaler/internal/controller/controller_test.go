@@ -277,7 +277,7 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 		}
 		_ = fx.runAsLeader(1, func() {
 			synctest.Sleep(time.Second)
-			reportDemand(1, &wire.FunctionDemand{Queued: 3, AtOnce: 2, BusyStatus: 429, BusyAgoMs: 3000})
+			reportDemand(1, &wire.FunctionDemand{Queued: 3, ThrottledLimit: 2, BusyStatus: 429, BusyAgoMs: 3000})
 			fx.waitUntil("woken by queued calls alone", 100*time.Millisecond, func() bool {
 				return fx.requestedReplicas("hello") == 1
 			})

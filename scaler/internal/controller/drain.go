@@ -58,7 +58,7 @@ func (t *leaderTerm) advanceDrain(
 	next, action, waitingFor := drain.Step(st.drain, drain.Input{
 		Now:                   now,
 		TargetReplicas:        st.decision.Replicas,
-		RequestedReplicas:     currentScale.DesiredReplicas,
+		DesiredReplicas:       currentScale.DesiredReplicas,
 		Replicas:              t.drainCandidates(now, f, st, currentScale),
 		StopsByOrdinal:        f.Kind == "StatefulSet",
 		StopsUnreadyFirst:     f.StopsUnreadyFirst,
@@ -103,7 +103,7 @@ func (t *leaderTerm) setDrain(f *workload.Function, st *functionState, next *dra
 }
 
 func victimOf(r *orchestrator.Replica) drain.Victim {
-	return drain.Victim{Name: r.Name, Instance: r.IncarnationID}
+	return drain.Victim{Name: r.Name, Instance: r.Instance}
 }
 
 // drainLimits returns how long work may delay a stop. operator may be nil.

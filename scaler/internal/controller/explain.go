@@ -32,7 +32,7 @@ func (c *Controller) Explain(
 	c.Workloads.IncludeDisconnected(function)
 	queueCtx, cancel := context.WithTimeout(ctx, queueTimeout/2)
 	snapshot := queueSnapshot{readStartedAt: time.Now()}
-	snapshot.response, err = c.Queue.Facts(queueCtx)
+	snapshot.response, err = c.Queue.CoordinationState(queueCtx)
 	snapshot.readEndedAt = time.Now()
 	cancel()
 	if err != nil {
@@ -96,7 +96,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*statusview.Explanatio
 			"SlimFaas/Scale has no effect, because something else scales this function: "+e.ScaledBy)
 	}
 	if input.Paused {
-		e.Pause = &statusview.Pause{Stopped: input.RequestedReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
+		e.Pause = &statusview.Pause{Stopped: input.DesiredReplicas == 0 && !f.HasProcess() && !f.HasFrozenReplica}
 	}
 	if st.waitingFor != "" {
 		e.WaitingFor = append(e.WaitingFor, st.waitingFor)
@@ -196,8 +196,8 @@ func notReadyReasons(f *workload.Function, unavailableReasons []string) []string
 	reasons := append([]string{}, unavailableReasons...)
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
-		if r.Phase != orchestrator.Ready && r.NotReadyReason != "" && len(reasons) < maxReasons {
-			reasons = append(reasons, r.Name+": "+r.NotReadyReason)
+		if r.Phase != orchestrator.Ready && r.Detail != "" && len(reasons) < maxReasons {
+			reasons = append(reasons, r.Name+": "+r.Detail)
 		}
 	}
 	return reasons

@@ -71,7 +71,7 @@ func (s *startTracker) observe(now time.Time, f *workload.Function) {
 		// One exit after a successful start is no failed start. It may even turn out to be a `podman stop`.
 		isLoneExit := before.WasReady && r.CrashCount == 1
 		if before.Cause != r.Cause && !isLoneExit {
-			s.record(now, r.Cause, cmp.Or(r.Failure, r.NotReadyReason))
+			s.record(now, r.Cause, cmp.Or(r.Failure, r.Detail))
 			s.hasReplicaFailed = true
 		}
 	}
@@ -93,7 +93,7 @@ func (s *startTracker) observeTimeout(now time.Time) {
 	if cause == "" || cause == function.CauseOther {
 		cause = function.CauseStartTimeout
 	}
-	s.record(now, cause, cmp.Or(r.NotReadyReason, "it did not become ready in time"))
+	s.record(now, cause, cmp.Or(r.Detail, "it did not become ready in time"))
 }
 
 func (s *startTracker) record(now time.Time, cause function.Cause, detail string) {
@@ -121,7 +121,7 @@ func hasNewReadyReplica(old, f *workload.Function) bool {
 // findIncarnation returns the same process as r among the replicas of f, or nil.
 func findIncarnation(f *workload.Function, r *orchestrator.Replica) *orchestrator.Replica {
 	for i := range f.Replicas {
-		if f.Replicas[i].Name == r.Name && f.Replicas[i].IncarnationID == r.IncarnationID {
+		if f.Replicas[i].Name == r.Name && f.Replicas[i].Instance == r.Instance {
 			return &f.Replicas[i]
 		}
 	}

@@ -20,7 +20,7 @@ func (fx *fixture) startUnready(causes ...function.Cause) {
 		fx.orchestrator.EditWorkload("f", func(w *orchestrator.Workload) {
 			r := &w.Replicas[0]
 			r.Cause = cause
-			r.NotReadyReason = "text; crash 2, restarting in 2s"
+			r.Detail = "text; crash 2, restarting in 2s"
 			r.Failure = "text"
 			r.Phase = orchestrator.Starting
 			if cause.IsFailure() {

@@ -186,7 +186,7 @@ func (fx *fixture) recordSummary(name string) string {
 	for _, replica := range record.GetReplicas() {
 		states = append(states, strings.TrimPrefix(replica.GetState().String(), "REPLICA_STATE_"))
 	}
-	return fmt.Sprintf("%d %s", record.GetWanted(), strings.Join(states, " "))
+	return fmt.Sprintf("%d %s", record.GetDesiredReplicas(), strings.Join(states, " "))
 }
 
 // scaleDirectly scales a function in the orchestrator, bypassing the controller, and waits for it to start.
@@ -408,7 +408,7 @@ func (e *fakeEdge) sendReport(full bool) {
 		load.Silent = e.connections[name].silent
 		load.InFlight += load.Standing
 		if at, ok := e.lastActiveAt[name]; ok {
-			load.ActiveBefore, load.AgeMs = true, uint64(time.Since(at).Milliseconds())
+			load.HasBeenActive, load.AgeMs = true, uint64(time.Since(at).Milliseconds())
 		}
 		for _, replica := range record.GetReplicas() {
 			if replica.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING {
@@ -475,14 +475,14 @@ func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 // queueClockSkew is the offset of the queue's clock from ours. The controller must not be affected by it.
 const queueClockSkew = 42 * time.Hour
 
-func (q *fakeQueue) Facts(context.Context) (*wire.FactsResponse, error) {
+func (q *fakeQueue) CoordinationState(context.Context) (*wire.CoordinationState, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.unavailable {
 		return nil, context.DeadlineExceeded
 	}
 	queueUnixMs := func(at time.Time) int64 { return at.Add(queueClockSkew).UnixMilli() }
-	response := &wire.FactsResponse{NowUnixMs: queueUnixMs(time.Now())}
+	response := &wire.CoordinationState{NowUnixMs: queueUnixMs(time.Now())}
 	for _, session := range q.sessions {
 		response.Sessions = append(response.Sessions, proto.CloneOf(session))
 	}

@@ -30,7 +30,7 @@ func (t *leaderTerm) planTurns(
 			return strings.Compare(f.Name, name)
 		})
 		st.plannedRevision = st.refreshScale(f).Revision
-		if inputs[i].RequestedReplicas > 0 {
+		if inputs[i].DesiredReplicas > 0 {
 			st.startUnconfirmedUntil = time.Time{}
 		}
 		members = append(members, decide.Member{
@@ -39,7 +39,7 @@ func (t *leaderTerm) planTurns(
 			HasProcess:            f.HasProcess(),
 			ScaleInFlight:         st.scaleRequestInFlight || st.scaleOutcomeUnknown,
 			FailsToStart:          failsToStart(f),
-			AwaitsDeployment:      f.HoldReason != "",
+			AwaitsDeployment:      f.HeldByDeployment != "",
 			IsBusyAfterDrain:      st.isBusyAfterDrain(now),
 			StartUnconfirmed:      now.Before(st.startUnconfirmedUntil),
 			AwaitsEarlierRequests: st.drain != nil && st.drain.AwaitsEarlierRequests,

@@ -66,18 +66,18 @@ func TestIdleHolderYieldsAfterItsMinimumStay(t *testing.T) {
 
 func TestMemberThatAwaitsDeploymentDisplacesNoHolder(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
-		fx.orchestrator.EditWorkload("b", func(w *orchestrator.Workload) { w.HoldReason = "its migration has not run" })
+		fx.orchestrator.EditWorkload("b", func(w *orchestrator.Workload) { w.HeldByDeployment = "its migration has not run" })
 		fx.call("a")
 		fx.edges[0].addWaitingCalls("b", 1)
 		fx.assertNever("b starts", 15*time.Second, fx.isRequested("b"))
-		fx.orchestrator.EditWorkload("b", func(w *orchestrator.Workload) { w.HoldReason = "" })
+		fx.orchestrator.EditWorkload("b", func(w *orchestrator.Workload) { w.HeldByDeployment = "" })
 		fx.waitUntil("b starts", 2*time.Second, fx.isRequested("b"))
 	})
 }
 
 func TestHolderThatAwaitsDeploymentYieldsAtOnce(t *testing.T) {
 	runWithGroup(t, nil, func(fx *fixture) {
-		fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) { w.HoldReason = "its migration has not run" })
+		fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) { w.HeldByDeployment = "its migration has not run" })
 		fx.edges[0].addWaitingCalls("a", 1)
 		fx.waitUntil("a takes the free group", time.Second, fx.isRequested("a"))
 		fx.edges[0].addWaitingCalls("b", 1)

@@ -144,7 +144,7 @@ func TestMemberThatCannotStartGivesWay(t *testing.T) {
 		fx.orchestrator.EditWorkload("a", func(w *orchestrator.Workload) {
 			w.DesiredReplicas = 1
 			w.Replicas = []orchestrator.Replica{{
-				Name: "a-0", Phase: orchestrator.Pending, FailsToStart: true, NotReadyReason: "ImagePullBackOff",
+				Name: "a-0", Phase: orchestrator.Pending, FailsToStart: true, Detail: "ImagePullBackOff",
 			}}
 		})
 		fx.edges[0].addWaitingCalls("a", 1)

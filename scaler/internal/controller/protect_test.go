@@ -40,7 +40,7 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 					fx.assertNever("drained", 30*time.Second, func() bool { return fx.recordSummary("db") != "2 READY READY" })
 					e := fx.explain("db")
 					if e.DecidedReplicas != 2 || !slices.Contains(e.Warnings, protectionReason) ||
-						fx.lastRecord("db").GetNoScaleDown() != protectionReason {
+						fx.lastRecord("db").GetNoScaleDownReason() != protectionReason {
 						t.Errorf("explained as %+v", e)
 					}
 					fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = "" })

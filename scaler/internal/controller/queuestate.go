@@ -30,10 +30,10 @@ type queueState struct {
 // keepAwakeRequest is an operator's request to keep every function awake.
 type keepAwakeRequest struct{ requestedAt, dependencyWaitEndsAt time.Time }
 
-// queueSnapshot is one read of that state (Queue.Facts), with the times at which the read started and ended.
+// queueSnapshot is one read of that state, with the times at which the read started and ended.
 type queueSnapshot struct {
 	readStartedAt, readEndedAt time.Time
-	response                   *wire.FactsResponse
+	response                   *wire.CoordinationState
 }
 
 // queuePoller reads the queue's state in the background: on request, on a change notice, and periodically.
@@ -53,7 +53,7 @@ func (p *queuePoller) run(ctx context.Context, changeNotices <-chan struct{}) {
 	for {
 		snapshot := queueSnapshot{readStartedAt: time.Now()}
 		requestCtx, cancel := context.WithTimeout(ctx, queueTimeout)
-		response, err := p.queue.Facts(requestCtx)
+		response, err := p.queue.CoordinationState(requestCtx)
 		cancel()
 		snapshot.readEndedAt, snapshot.response = time.Now(), response
 		delay := time.Until(notify.AlignedDeadline(queueStateInterval))

@@ -134,7 +134,7 @@ func (t *leaderTerm) reconcile(
 		nextPassAt = earliestAfter(nextPassAt, t.startIdleChecks(ctx, now, fn, st), now)
 		metrics = append(metrics, FunctionMetrics{
 			Function:         input.Name,
-			Current:          input.RequestedReplicas,
+			Current:          input.DesiredReplicas,
 			Desired:          st.decision.Replicas,
 			Ready:            input.ReadyReplicas,
 			UnreadySince:     input.UnreadySince,
@@ -221,7 +221,7 @@ func (t *leaderTerm) updateDecisionInputs(
 		t.updateSourceWarnings(fn, st)
 		st.wakeErr = wakeErrors[name]
 		input := st.decisionInput // reused, because new inputs would be half of the scaler's garbage
-		wasAsleep := !isNew && input.RequestedReplicas == 0
+		wasAsleep := !isNew && input.DesiredReplicas == 0
 		wasUnready := !isNew && input.ReadyReplicas == 0
 		readySince, unreadySince := input.ReadySince, input.UnreadySince
 		*input = decide.Function{
@@ -232,9 +232,9 @@ func (t *leaderTerm) updateDecisionInputs(
 			ManagedBy:          fn.ManagedBy,
 			ExternalAutoscaler: fn.ExternalAutoscaler,
 			StoppedByUser:      fn.StoppedByUser,
-			KeptStoppedSince:   fn.KeptStoppedSince,
-			ExitedSuccessfully: fn.RanToCompletion,
-			RequestedReplicas:  st.refreshScale(fn).DesiredReplicas,
+			KeptStoppedSince:   fn.KeptStoppedSince(),
+			RanToCompletion:    fn.RanToCompletion,
+			DesiredReplicas:    st.refreshScale(fn).DesiredReplicas,
 			ReadyReplicas:      fn.ReadyReplicas(),
 			ExistingReplicas:   fn.ExistingReplicas(),
 			SchedulingFailure:  fn.SchedulingFailure(),
@@ -244,7 +244,7 @@ func (t *leaderTerm) updateDecisionInputs(
 			ReplicaOverride:    t.queueState.overrides[name],
 			DeployedAt:         fn.DeployedAt,
 			BusyReason:         fn.BusyReason,
-			DeploymentReason:   fn.DeploymentReason,
+			NeededByDeployment: fn.NeededByDeployment,
 			SetupError:         cmp.Or(fn.SetupErrors...),
 			StayAwakeReason:    fn.StayAwakeReason,
 			BlockingReplica:    fn.BlockingReplica(now),
@@ -262,7 +262,7 @@ func (t *leaderTerm) updateDecisionInputs(
 		// container.
 		pausedSince, paused := workloads.PausedSince(fn)
 		input.Paused = paused
-		input.PauseDeadline = st.updatePauseDeadline(paused && input.RequestedReplicas == 0)
+		input.PauseDeadline = st.updatePauseDeadline(paused && input.DesiredReplicas == 0)
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
 		input.FollowedOverride = st.decision.FollowsOverride()
 		input.KeepAwakeStage = keepAwakeStage
@@ -275,7 +275,7 @@ func (t *leaderTerm) updateDecisionInputs(
 		input.FailedFor = fn.FailedFor
 		input.NameIsAmbiguous = fn.NameIsAmbiguous
 		input.StopsByOrdinal = fn.Kind == "StatefulSet"
-		if input.StartedWhilePaused && wasAsleep && input.RequestedReplicas > 0 {
+		if input.StartedWhilePaused && wasAsleep && input.DesiredReplicas > 0 {
 			t.Log.Warn("something started a paused function; stopping it again", "fn", name)
 		}
 		switch {
@@ -283,7 +283,7 @@ func (t *leaderTerm) updateDecisionInputs(
 			input.ReadySince = now
 		case input.ReadyReplicas > 0:
 			input.ReadySince = readySince
-		case input.RequestedReplicas > 0:
+		case input.DesiredReplicas > 0:
 			input.UnreadySince = cmp.Or(unreadySince, now)
 		}
 		input.StartTimeout = fn.StartTimeout

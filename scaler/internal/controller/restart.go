@@ -64,7 +64,7 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 func (st *functionState) restartInput(now time.Time, f *workload.Function) restart.Input {
 	in := restart.Input{
 		Now:                 now,
-		RequestedReplicas:   st.refreshScale(f).DesiredReplicas,
+		DesiredReplicas:     st.refreshScale(f).DesiredReplicas,
 		Stopping:            st.stoppingReplicas,
 		CannotChooseVictims: f.Kind == "StatefulSet" || f.ExternalAutoscaler != "",
 		HasOnlyOldReady:     f.HasOnlyOldReady,
@@ -87,7 +87,7 @@ func (st *functionState) restartInput(now time.Time, f *workload.Function) resta
 			IsTerminating: r.Phase == orchestrator.TerminatingOrFailed,
 			MayBeRunning:  r.MayBeRunning(now),
 			Cause:         r.Cause,
-			Failure:       cmp.Or(r.Failure, r.NotReadyReason),
+			Failure:       cmp.Or(r.Failure, r.Detail),
 			CrashCount:    r.CrashCount,
 			FailsToStart:  r.FailsToStart,
 		})

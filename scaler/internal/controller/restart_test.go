@@ -21,7 +21,7 @@ func (fx *fixture) requestRestart(name, wantRefusal string) {
 // replicaInstances returns "name instance" for each of a function's replicas.
 func (fx *fixture) replicaInstances(name string) (instances []string) {
 	for _, r := range fx.orchestrator.Get(name).Replicas {
-		instances = append(instances, r.Name+" "+r.IncarnationID)
+		instances = append(instances, r.Name+" "+r.Instance)
 	}
 	return instances
 }

@@ -40,10 +40,10 @@ func (fx *fixture) setRolloutPod(pod orchestrator.Replica) {
 }
 
 var missingImagePod = orchestrator.Replica{
-	Phase:          orchestrator.Pending,
-	Cause:          function.CauseImageUnavailable,
-	NotReadyReason: "no such image",
-	FailsToStart:   true,
+	Phase:        orchestrator.Pending,
+	Cause:        function.CauseImageUnavailable,
+	Detail:       "no such image",
+	FailsToStart: true,
 }
 
 func TestRestartFailsWithAStuckRolloutAndKeepsItsOldPod(t *testing.T) {
@@ -61,7 +61,7 @@ func TestRestartFailsWithAStuckRolloutAndKeepsItsOldPod(t *testing.T) {
 			cause: function.CauseCrashed, want: "api-new",
 		},
 		"never ready": {
-			pod:   orchestrator.Replica{Phase: orchestrator.Starting, Cause: function.CauseUnhealthy, NotReadyReason: "probe"},
+			pod:   orchestrator.Replica{Phase: orchestrator.Starting, Cause: function.CauseUnhealthy, Detail: "probe"},
 			after: 10 * time.Minute, cause: function.CauseStartTimeout, want: "api-new: probe",
 		},
 		"quota":   {createError: "exceeded quota", cause: function.CauseCannotRun, want: "exceeded quota"},
@@ -95,11 +95,11 @@ func TestRestartFailsWithAStuckRolloutAndKeepsItsOldPod(t *testing.T) {
 func TestRestartWaitsForAHealthyRollout(t *testing.T) {
 	runWithRollout(t, nil, func(fx *fixture, isStopped func() bool) {
 		fx.setRolloutPod(orchestrator.Replica{
-			Phase:          orchestrator.Pending,
-			Cause:          function.CauseCrashed,
-			NotReadyReason: "exit 1",
-			FailsToStart:   true,
-			CrashCount:     1,
+			Phase:        orchestrator.Pending,
+			Cause:        function.CauseCrashed,
+			Detail:       "exit 1",
+			FailsToStart: true,
+			CrashCount:   1,
 		})
 		fx.requestRestart("api", "")
 		fx.expectRecordStays("api", "1 READY PENDING", time.Minute)

@@ -47,9 +47,9 @@ func (fx *fixture) setNewestReplica(phase orchestrator.Phase, cause function.Cau
 		r.Phase = phase
 		r.Cause = cause
 		r.CrashCount = crashes
-		r.NotReadyReason = string(cause)
+		r.Detail = string(cause)
 		if phase == orchestrator.Pending {
-			r.IncarnationID = ""
+			r.Instance = ""
 		}
 	})
 	synctest.Sleep(5 * time.Second)
@@ -162,7 +162,7 @@ func TestRestartCountsCrashesThatTheDriverDoesNot(t *testing.T) {
 				fx.expectRestart(statusview.RestartRunning, function.CauseCrashed)
 				fx.orchestrator.EditWorkload("api", func(w *orchestrator.Workload) {
 					w.Replicas = slices.Clone(w.Replicas)
-					w.Replicas[0].IncarnationID = id
+					w.Replicas[0].Instance = id
 				})
 				synctest.Sleep(time.Second)
 			}

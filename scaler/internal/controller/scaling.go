@@ -27,10 +27,10 @@ func (t *leaderTerm) prepareScalingInputs(
 		st.scalingHistory = &scale.History{}
 	}
 	var triggers []scale.TriggerReading
-	if len(rules.Triggers) > 0 && (f.RequestedReplicas > 0 || rules.ScaleFromZero) {
+	if len(rules.Triggers) > 0 && (f.DesiredReplicas > 0 || rules.ScaleFromZero) {
 		triggers = t.Triggers.Readings(now, f.Name, rules)
 	}
-	if f.RequestedReplicas == 0 {
+	if f.DesiredReplicas == 0 {
 		st.scalingHistory.ResetForSleep()
 		if len(triggers) == 0 {
 			return nil

@@ -219,7 +219,7 @@ func (s *scenario) readQueue() {
 	s.term.applySnapshot(queueSnapshot{
 		readStartedAt: now,
 		readEndedAt:   now,
-		response: &wire.FactsResponse{
+		response: &wire.CoordinationState{
 			NowUnixMs: now.UnixMilli(),
 			Overrides: s.overrides,
 			Sessions:  []*wire.Session{{Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE}},
@@ -347,7 +347,7 @@ func (s *scenario) Publish(_ string, message proto.Message) error {
 
 // checkStop fails the test if the replica has an open request, and no limit has passed.
 func (s *scenario) checkStop(w *simulatedWorkload, r *orchestrator.Replica) {
-	for _, c := range s.callsOn(w.Name, r.IncarnationID) {
+	for _, c := range s.callsOn(w.Name, r.Instance) {
 		if !c.isConnection() && !s.mayCut(c) {
 			s.t.Errorf("at %v, %s stops with the call that arrived at %v", time.Since(s.startedAt), r.Name,
 				c.arrivedAt.Sub(s.startedAt))
@@ -363,7 +363,7 @@ func (s *scenario) mayCut(c *simulatedCall) bool {
 		since = c.arrivedAt
 	}
 	hasOperatorsLimitPassed := slices.ContainsFunc(s.operatorDeadlines[c.function], func(d operatorDeadline) bool {
-		isReplicaOfCall := func(r orchestrator.Replica) bool { return r.IncarnationID == c.incarnation }
+		isReplicaOfCall := func(r orchestrator.Replica) bool { return r.Instance == c.incarnation }
 		return !time.Now().Before(d.at) && slices.ContainsFunc(d.replicas, isReplicaOfCall)
 	})
 	return isDraining && (time.Since(since) >= simulatedDrainTimeout || hasOperatorsLimitPassed)

@@ -157,7 +157,7 @@ func (s *scenario) route(now time.Time, c *simulatedCall, record *wire.FunctionR
 		w.syncCalls.begun += uint64(oneIf(isSync))
 		return
 	}
-	if isSync && record.GetWanted() == 0 {
+	if isSync && record.GetDesiredReplicas() == 0 {
 		s.lastWakeAt[c.function] = now
 	}
 }

@@ -46,7 +46,7 @@ type simulatedWorkload struct {
 
 func (w *simulatedWorkload) liveReplicas() []orchestrator.Replica {
 	return slices.DeleteFunc(slices.Clone(w.Replicas), func(r orchestrator.Replica) bool {
-		return r.Phase == orchestrator.TerminatingOrFailed || r.IncarnationID == w.rolloutPod
+		return r.Phase == orchestrator.TerminatingOrFailed || r.Instance == w.rolloutPod
 	})
 }
 
@@ -55,7 +55,7 @@ func (w *simulatedWorkload) hasReadyReplica() bool {
 }
 
 func (w *simulatedWorkload) find(incarnation string) *orchestrator.Replica {
-	i := slices.IndexFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.IncarnationID == incarnation })
+	i := slices.IndexFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Instance == incarnation })
 	if i < 0 {
 		return nil
 	}
@@ -70,11 +70,11 @@ func (w *simulatedWorkload) addReplica(readyIn time.Duration) *orchestrator.Repl
 		name = fmt.Sprint(w.Name, "-", len(w.liveReplicas()))
 	}
 	w.Replicas = append(w.Replicas, orchestrator.Replica{
-		Name:          name,
-		IncarnationID: id,
-		Host:          "10.0.0.1",
-		Ports:         []uint32{80},
-		Phase:         orchestrator.Starting,
+		Name:     name,
+		Instance: id,
+		Host:     "10.0.0.1",
+		Ports:    []uint32{80},
+		Phase:    orchestrator.Starting,
 	})
 	w.dueAt[id] = time.Now().Add(readyIn)
 	w.isChanged = true
@@ -95,12 +95,12 @@ func (w *simulatedWorkload) beginRollout(duration time.Duration, isStuck bool) {
 		return
 	}
 	r := w.addReplica(duration)
-	w.rolloutPod = r.IncarnationID
+	w.rolloutPod = r.Instance
 	if isStuck {
 		r.Phase = orchestrator.Pending
 		r.FailsToStart = true
 		r.Cause = function.CauseImageUnavailable
-		r.NotReadyReason = "ImagePullBackOff"
+		r.Detail = "ImagePullBackOff"
 	}
 }
 
@@ -114,26 +114,26 @@ func (w *simulatedWorkload) advance(now time.Time) {
 		w.isChanged = true
 		switch r := w.find(id); {
 		case r.Phase == orchestrator.TerminatingOrFailed:
-			w.Replicas = slices.DeleteFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.IncarnationID == id })
+			w.Replicas = slices.DeleteFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Instance == id })
 		case r.Cause == function.CauseImageUnavailable: // the rollout is undone
 			w.terminate(id)
 		case now.Before(w.crashesUntil):
 			r.Phase = orchestrator.Pending
 			r.Cause = function.CauseCrashed
-			r.NotReadyReason = "CrashLoopBackOff"
+			r.Detail = "CrashLoopBackOff"
 			r.CrashCount++
 			w.dueAt[id] = now.Add(simulatedCrashInterval)
 		default:
 			*r = orchestrator.Replica{
-				Name:          r.Name,
-				IncarnationID: id,
-				Host:          r.Host,
-				Ports:         r.Ports,
-				Phase:         orchestrator.Ready,
-				WasReady:      true,
+				Name:     r.Name,
+				Instance: id,
+				Host:     r.Host,
+				Ports:    r.Ports,
+				Phase:    orchestrator.Ready,
+				WasReady: true,
 			}
 			if id == w.rolloutPod {
-				w.terminate(w.liveReplicas()[0].IncarnationID)
+				w.terminate(w.liveReplicas()[0].Instance)
 				w.rolloutPod = ""
 			}
 		}
@@ -165,7 +165,7 @@ func (s *scenario) setReplicas(w *simulatedWorkload, count int, victims []string
 		if w.rolloutPod == "" || count == 0 { // during a rollout, Kubernetes may choose other pods than the victims
 			s.checkStop(w, &live[i])
 		}
-		w.terminate(live[i].IncarnationID)
+		w.terminate(live[i].Instance)
 	}
 	if count == 0 && w.rolloutPod != "" {
 		w.terminate(w.rolloutPod)
@@ -187,7 +187,7 @@ func (s *scenario) Scale(_ context.Context, request orchestrator.ScaleRequest) (
 	}
 	for _, r := range w.liveReplicas() {
 		if request.Replicas < w.DesiredReplicas && slices.Contains(request.Victims, r.Name) {
-			w.isStopRequested[r.IncarnationID] = true
+			w.isStopRequested[r.Instance] = true
 		}
 	}
 	isUnreachable := time.Now().Before(w.unreachableUntil)

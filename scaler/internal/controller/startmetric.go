@@ -62,7 +62,7 @@ func (st *functionState) trackAbandonedStart(now time.Time) {
 	// If dependents need not wait for the function, its idle timeout ends a start without regard to the start timeout.
 	isCutShort := d.Kind == decide.IdleScaleDown && len(in.ReadyFor) > 0
 	switch {
-	case in.ReadyReplicas > 0 || in.ExitedSuccessfully || d.IsForcedToSleep:
+	case in.ReadyReplicas > 0 || in.RanToCompletion || d.IsForcedToSleep:
 		st.abandonedStart = abandonedStart{}
 	case in.UnreadySince.IsZero() || d.Replicas > 0:
 	case d.HasStartTimedOut || isCutShort:

@@ -25,7 +25,7 @@ func (t *leaderTerm) recordWakeOrSleep(now time.Time, evaluator *decide.Evaluato
 	history, input, d := &st.wakes, st.decisionInput, &st.decision
 	if !history.isKnown {
 		history.isKnown = true
-		history.isAwake = input.RequestedReplicas > 0
+		history.isAwake = input.DesiredReplicas > 0
 	}
 	isAwake := st.lastPublished.requestedReplicas > 0 || d.Replicas > 0 || len(d.DepsBlockingStart) > 0
 	if isAwake == history.isAwake || input.ExternallyManaged || d.Code == function.CodeRestarting {

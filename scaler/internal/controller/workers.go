@@ -82,7 +82,7 @@ func workerFunctionReason(now time.Time, fn *workload.Function) string {
 		Spec:              fn.Spec,
 		ExternallyManaged: true,
 		ManagedBy:         fn.ManagedBy,
-		RequestedReplicas: fn.DesiredReplicas,
+		DesiredReplicas:   fn.DesiredReplicas,
 	}
 	return decide.NewEvaluator(now, []*decide.Function{f}).Decide(f).Reason
 }

@@ -113,20 +113,20 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	if isPinned && (pinnedReplicas > 0 || f.KeepAwakeStage == KeepAwakeOff) && !ev.endsSleep(f) {
 		return ev.decideOverride(f, need, pinnedReplicas, startCount)
 	}
-	if ev.staysStopped(f) && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f).code == "" {
+	if ev.staysStopped(f) && f.DesiredReplicas < max(minReplicas, 1) && ev.workCause(f).code == "" {
 		return Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Reason:            "it was stopped manually",
 			Code:              function.CodeStoppedByUser,
 			WhatWouldChangeIt: "starts on the next call or wake request, or when you start it",
 		}
 	}
-	if f.RequestedReplicas < max(minReplicas, 1) && (mustRun || f.RequestedReplicas < minReplicas) {
+	if f.DesiredReplicas < max(minReplicas, 1) && (mustRun || f.DesiredReplicas < minReplicas) {
 		return ev.decideStart(f, mustRun, unreadyDeps)
 	}
-	if f.StayAwakeReason != "" && f.RequestedReplicas > minReplicas {
+	if f.StayAwakeReason != "" && f.DesiredReplicas > minReplicas {
 		d := Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Reason:            f.StayAwakeReason,
 			Code:              function.CodeNoScaleDown,
 			WhatWouldChangeIt: "stays awake until that changes, and then its idle timeout begins",
@@ -135,12 +135,12 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		ev.applyAutoscaling(f, &d)
 		return d
 	}
-	if isIdle && f.RequestedReplicas > minReplicas {
+	if isIdle && f.DesiredReplicas > minReplicas {
 		startDeadline := latestTime(need.lastActivityAt, f.LastWakeRequestAt).Add(max(idleTimeout, f.effectiveStartTimeout()))
 		switch {
 		case f.ReadyReplicas == 0 && len(f.ReadyFor) == 0 && ev.now.Before(startDeadline):
 			return Decision{
-				Replicas:          f.RequestedReplicas,
+				Replicas:          f.DesiredReplicas,
 				ReevaluateAt:      startDeadline,
 				Reason:            "it is starting; the idle timeout begins when a replica is ready",
 				Code:              function.CodeStarting,
@@ -148,7 +148,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			}
 		case need.dependentWithReplicas != "":
 			return Decision{
-				Replicas:          f.RequestedReplicas,
+				Replicas:          f.DesiredReplicas,
 				Reason:            need.dependentWithReplicas + ", which depends on it, is still running",
 				Code:              function.CodeNeededByOthers,
 				WhatWouldChangeIt: "scales down after " + need.dependentWithReplicas + " has stopped",
@@ -158,15 +158,15 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	attemptDueSoon := f.AsyncCalls.Delayed > 0 && !f.AsyncCalls.NextAttemptAt.IsZero() &&
 		ev.now.Add(nextAttemptWindow).After(f.AsyncCalls.NextAttemptAt)
 	switch {
-	case isIdle && f.RequestedReplicas > minReplicas && attemptDueSoon:
+	case isIdle && f.DesiredReplicas > minReplicas && attemptDueSoon:
 		return Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Reason:            "a delayed async call or a retry is due soon",
 			Code:              function.CodeCalls,
 			WhatWouldChangeIt: "scales down after that call has finished",
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
-	case isIdle && f.RequestedReplicas > minReplicas:
+	case isIdle && f.DesiredReplicas > minReplicas:
 		return Decision{
 			Replicas:          minReplicas,
 			Kind:              IdleScaleDown,
@@ -175,7 +175,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			Code:              function.CodeIdleTimeout,
 			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
-	case f.RequestedReplicas == 0:
+	case f.DesiredReplicas == 0:
 		return Decision{
 			Replicas:          0,
 			Reason:            function.ReasonAsleep,
@@ -185,7 +185,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		}
 	case isIdle:
 		return Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Reason:            fmt.Sprintf("idle, kept at %d by %s", minReplicas, minimumKey),
 			Code:              function.CodeMinimum,
 			WhatWouldChangeIt: "keeps this replica count until " + minimumKey + " changes",
@@ -193,7 +193,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		}
 	default:
 		d := Decision{
-			Replicas: f.RequestedReplicas,
+			Replicas: f.DesiredReplicas,
 			Reason:   awake.text,
 			Code:     awake.code,
 		}
@@ -241,7 +241,7 @@ func (ev *Evaluator) decideStart(f *Function, mustRun bool, unreadyDeps []string
 		d.Reason = fmt.Sprintf("%s, but it is waiting for its dependencies: %s", d.Reason, strings.Join(unreadyDeps, ", "))
 		d.Code = function.CodeDependencies
 		d.WhatWouldChangeIt = "starts when these dependencies are ready: " + strings.Join(unreadyDeps, ", ")
-		d.Replicas = f.RequestedReplicas
+		d.Replicas = f.DesiredReplicas
 		d.Kind = NoChange
 	}
 	return d
@@ -273,7 +273,7 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 	in := scale.Input{
 		Now:                     ev.now,
 		Rules:                   f.Spec.Scale,
-		CurrentReplicas:         f.RequestedReplicas,
+		CurrentReplicas:         f.DesiredReplicas,
 		MinReplicas:             f.Spec.ActiveReplicas(),
 		Counts:                  f.AutoscalerInputs.Counts,
 		IncompleteReason:        f.AutoscalerInputs.IncompleteReason,
@@ -287,7 +287,7 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 	}
 	autoscaled := f.AutoscalerInputs.History.Decide(in)
 	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)
-	if autoscaled.Replicas != f.RequestedReplicas && !f.Spec.Scale.Suggest {
+	if autoscaled.Replicas != f.DesiredReplicas && !f.Spec.Scale.Suggest {
 		d.Replicas = autoscaled.Replicas
 		d.Kind = Autoscale
 		d.Reason = autoscaled.Reason
@@ -327,7 +327,7 @@ func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, 
 		d.Reason += ", but " + d.AwakeReason
 	}
 	if pinnedReplicas == 0 && need.cause.code != "" {
-		d.Replicas = max(f.RequestedReplicas, startCount)
+		d.Replicas = max(f.DesiredReplicas, startCount)
 		d.AwakeReason = need.cause.text
 		d.Reason += ", but " + d.AwakeReason
 	}
@@ -435,9 +435,9 @@ func (ev *Evaluator) NextToStart(name string) []string {
 	}
 	for _, candidate := range candidates {
 		dep := ev.byName[candidate]
-		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 ||
+		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.DesiredReplicas > 0 ||
 			dep.SchedulingFailure != "" || dep.Spec.Group != nil ||
-			((dep.ExitedSuccessfully || ev.staysStopped(dep)) && candidate != name) {
+			((dep.RanToCompletion || ev.staysStopped(dep)) && candidate != name) {
 			continue
 		}
 		if unreadyDeps, _ := ev.unreadyDependencies(dep); len(unreadyDeps) == 0 {

@@ -22,7 +22,7 @@ func combine(edits ...func(*decide.Function)) func(*decide.Function) {
 }
 
 func withPendingCall(f *decide.Function)   { f.OpenCalls.WaitingForReplica = 1 }
-func withReadyReplica(f *decide.Function)  { f.RequestedReplicas, f.ReadyReplicas = 1, 1 }
+func withReadyReplica(f *decide.Function)  { f.DesiredReplicas, f.ReadyReplicas = 1, 1 }
 func withInvalidConfig(f *decide.Function) { f.HasInvalidConfig = true }
 func idleForAnHour(f *decide.Function)     { f.LastKnownActivityAt = ago(time.Hour) }
 func wakesWithAnyFunction(f *decide.Function) {
@@ -66,7 +66,7 @@ func TestDecideWithDependencies(t *testing.T) {
 				newFunction("shop", combine(dependsOn("db"), withPendingCall)),
 				newFunction("db", func(f *decide.Function) {
 					f.Spec.ReplicasAtStart = 2
-					f.RequestedReplicas = 2
+					f.DesiredReplicas = 2
 					f.ReadyReplicas = 1
 				}),
 			},
@@ -79,7 +79,7 @@ func TestDecideWithDependencies(t *testing.T) {
 				newFunction("shop", combine(dependsOn("db"), withPendingCall)),
 				newFunction("db", func(f *decide.Function) {
 					f.Spec.ReplicasAtStart = 2
-					f.RequestedReplicas = 1
+					f.DesiredReplicas = 1
 					f.ReadyReplicas = 1
 				}),
 			},
@@ -212,7 +212,7 @@ func TestDecideWithDependencies(t *testing.T) {
 		},
 		"a misconfigured function does not affect others": {
 			functions: []*decide.Function{
-				newFunction("a", combine(withInvalidConfig, withPendingCall, func(f *decide.Function) { f.RequestedReplicas = 4 })),
+				newFunction("a", combine(withInvalidConfig, withPendingCall, func(f *decide.Function) { f.DesiredReplicas = 4 })),
 				newFunction("b", withPendingCall),
 			},
 			wantReplicas: map[string]int{"a": 4, "b": 1},
@@ -263,7 +263,7 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 		f.OpenCalls.WaitingForReplica = 1
 	})
 	db := newFunction("db", nil)
-	migration := newFunction("migration", func(f *decide.Function) { f.ExitedSuccessfully = true })
+	migration := newFunction("migration", func(f *decide.Function) { f.RanToCompletion = true })
 	evaluator := decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
 	if toStart := evaluator.NextToStart("app"); !slices.Equal(toStart, []string{"db"}) {
 		t.Errorf("NextToStart(app) = %q, want only db", toStart)
@@ -296,7 +296,7 @@ func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 		t.Errorf("NextToStart(db) = %q, want only db", toStart)
 	}
 	db.StoppedByUser = false
-	db.RequestedReplicas = 1
+	db.DesiredReplicas = 1
 	db.ReadyReplicas = 1
 	evaluator = decide.NewEvaluator(noon, []*decide.Function{app, db, migration})
 	d = evaluator.Decide(app)
@@ -316,31 +316,31 @@ func TestCallsWaitForStartingDependency(t *testing.T) {
 	}{
 		"dependency is asleep": {decide.Function{}, true},
 		"dependency is starting": {decide.Function{
-			RequestedReplicas: 1,
-			UnreadySince:      ago(time.Minute),
+			DesiredReplicas: 1,
+			UnreadySince:    ago(time.Minute),
 		}, true},
-		"dependency is ready":                      {decide.Function{RequestedReplicas: 1, ReadyReplicas: 1}, false},
-		"dependency has one of two replicas ready": {decide.Function{RequestedReplicas: 2, ReadyReplicas: 1}, false},
+		"dependency is ready":                      {decide.Function{DesiredReplicas: 1, ReadyReplicas: 1}, false},
+		"dependency has one of two replicas ready": {decide.Function{DesiredReplicas: 2, ReadyReplicas: 1}, false},
 		"dependency exceeded the default start timeout": {decide.Function{
-			RequestedReplicas: 1,
-			UnreadySince:      ago(10 * time.Minute),
+			DesiredReplicas: 1,
+			UnreadySince:    ago(10 * time.Minute),
 		}, false},
 		"dependency is within its longer start timeout": {decide.Function{
-			RequestedReplicas: 1,
-			UnreadySince:      ago(10 * time.Minute),
-			StartTimeout:      time.Hour,
+			DesiredReplicas: 1,
+			UnreadySince:    ago(10 * time.Minute),
+			StartTimeout:    time.Hour,
 		}, true},
 		"dependency exceeded its shorter start timeout": {decide.Function{
-			RequestedReplicas: 1,
-			UnreadySince:      ago(time.Minute),
-			StartTimeout:      time.Minute,
+			DesiredReplicas: 1,
+			UnreadySince:    ago(time.Minute),
+			StartTimeout:    time.Minute,
 		}, false},
 		"dependency is misconfigured":        {decide.Function{HasInvalidConfig: true}, false},
 		"dependency was stopped by its user": {decide.Function{StoppedByUser: true}, false},
 	} {
 		app, db := newFunction("app", nil), newFunction("db", nil)
 		app.Spec.DependsOn = []string{"db"}
-		app.RequestedReplicas = 1
+		app.DesiredReplicas = 1
 		app.ReadyReplicas = 1
 		c.db.Name = "db"
 		c.db.Spec = db.Spec
@@ -348,7 +348,7 @@ func TestCallsWaitForStartingDependency(t *testing.T) {
 			[]*decide.Function{app, &c.db}).Decide(app).DepsBlockingCalls; (len(blocking) == 1) != c.wantCallsBlocked {
 			t.Errorf("%s: DepsBlockingCalls = %v, want one dependency: %t", name, blocking, c.wantCallsBlocked)
 		}
-		app.RequestedReplicas = 0
+		app.DesiredReplicas = 0
 		app.ReadyReplicas = 0
 		if blocking := decide.NewEvaluator(noon,
 			[]*decide.Function{app, &c.db}).Decide(app).DepsBlockingCalls; len(blocking) != 0 {

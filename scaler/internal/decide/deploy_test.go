@@ -18,15 +18,15 @@ func TestWakeOnDeployStartsOneReplica(t *testing.T) {
 		"paused":                        {func(f *decide.Function) { f.Paused = true }, 0},
 		"template changed an hour ago":  {func(f *decide.Function) { f.DeployedAt = ago(time.Hour) }, 0},
 		"verification replica is starting": {func(f *decide.Function) {
-			f.RequestedReplicas, f.DiscoveredOrStartedAt = 1, ago(time.Minute)
+			f.DesiredReplicas, f.DiscoveredOrStartedAt = 1, ago(time.Minute)
 		}, 1},
 		"a call scales up to ReplicasAtStart": {func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyReplicas = 1
 			f.OpenCalls.InFlight = 1
 		}, 3},
 		"sleeps again after the idle timeout": {func(f *decide.Function) {
-			f.RequestedReplicas, f.ReadyReplicas, f.ReadySince = 1, 1, ago(time.Minute)
+			f.DesiredReplicas, f.ReadyReplicas, f.ReadySince = 1, 1, ago(time.Minute)
 		}, 0},
 	} {
 		f := newFunction("api", func(f *decide.Function) {

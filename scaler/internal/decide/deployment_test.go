@@ -24,7 +24,7 @@ func TestDeploymentKeepsDependencyAwake(t *testing.T) {
 		wantSleepEnds bool
 	}{
 		"past its idle timeout": {func(*decide.Function) {}, 1, false},
-		"unless it is asleep":   {func(f *decide.Function) { f.RequestedReplicas = 0 }, 0, false},
+		"unless it is asleep":   {func(f *decide.Function) { f.DesiredReplicas = 0 }, 0, false},
 		"unless it is paused":   {func(f *decide.Function) { f.Paused = true }, 0, false},
 		"started after a sleep": {func(f *decide.Function) {
 			sleep(f, false)
@@ -32,13 +32,13 @@ func TestDeploymentKeepsDependencyAwake(t *testing.T) {
 		}, 1, true},
 		"started after a sleep by an up that replaces nothing": {func(f *decide.Function) {
 			sleep(f, false)
-			f.DeploymentReason = ""
+			f.NeededByDeployment = ""
 			f.DiscoveredOrStartedAt = ago(time.Second)
 			f.ScaledFromZeroAt = ago(time.Second)
 		}, 1, true},
 		"unless it was only discovered after a sleep": {func(f *decide.Function) {
 			sleep(f, false)
-			f.DeploymentReason = ""
+			f.NeededByDeployment = ""
 			f.DiscoveredOrStartedAt = ago(time.Second)
 		}, 0, false},
 		"started after a forced sleep": {func(f *decide.Function) {
@@ -52,10 +52,10 @@ func TestDeploymentKeepsDependencyAwake(t *testing.T) {
 		}, 1, false},
 	} {
 		db := newFunction("db", func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyReplicas = 1
 			f.DiscoveredOrStartedAt = ago(time.Hour)
-			f.DeploymentReason = "a migration is running"
+			f.NeededByDeployment = "a migration is running"
 			c.edit(f)
 		})
 		got := decide.NewEvaluator(noon, []*decide.Function{db}).Decide(db)

@@ -7,7 +7,7 @@ import "github.com/slimfaas/slimfaas/shared/function"
 // repeated until the surplus replicas have drained.
 func (f *Function) undoEndedOverride(d *Decision) {
 	usualCount := f.Spec.ActiveReplicas()
-	if !f.FollowedOverride || f.RequestedReplicas == usualCount || f.ExternalAutoscaler != "" || f.StayAwakeReason != "" {
+	if !f.FollowedOverride || f.DesiredReplicas == usualCount || f.ExternalAutoscaler != "" || f.StayAwakeReason != "" {
 		return
 	}
 	d.Replicas = usualCount

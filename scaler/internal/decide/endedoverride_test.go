@@ -18,7 +18,7 @@ func TestOnlyTheCountOfAnOverrideIsUndone(t *testing.T) {
 		"an external scaler":   {Function{FollowedOverride: true, ExternalAutoscaler: "hpa"}, 3},
 		"it must not go lower": {Function{FollowedOverride: true, StayAwakeReason: "its volumes"}, 3},
 	} {
-		c.f.Spec, c.f.RequestedReplicas = &spec, 3
+		c.f.Spec, c.f.DesiredReplicas = &spec, 3
 		d := Decision{Replicas: 3}
 		if c.f.undoEndedOverride(&d); d.Replicas != c.want {
 			t.Errorf("%s: replicas = %d, want %d", name, d.Replicas, c.want)

@@ -65,14 +65,14 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 // because the migration of a database must not wake the database's wake group.
 func (ev *Evaluator) addDeploymentNeeds(functions []*Function) {
 	for _, f := range functions {
-		if f.DeploymentReason == "" || f.RequestedReplicas == 0 || f.Paused {
+		if f.NeededByDeployment == "" || f.DesiredReplicas == 0 || f.Paused {
 			continue
 		}
 		if f.hasForcedOverride(ev.now) && !f.wasStartedAfterSleep() {
 			continue
 		}
 		if need := ev.needs[f.Name]; need.cause.code == "" {
-			need.cause = reason{function.CodeBusy, f.DeploymentReason}
+			need.cause = reason{function.CodeBusy, f.NeededByDeployment}
 			need.lastActivityAt = ev.now
 			ev.needs[f.Name] = need
 		}
@@ -127,13 +127,13 @@ func (ev *Evaluator) wakeCause(f *Function) reason {
 	if cause := ev.workCause(f); cause.code != "" {
 		return cause
 	}
-	if f.BusyReason != "" && f.RequestedReplicas > 0 && !f.hasForcedOverride(ev.now) {
+	if f.BusyReason != "" && f.DesiredReplicas > 0 && !f.hasForcedOverride(ev.now) {
 		return reason{function.CodeBusy, f.BusyReason}
 	}
 	if trigger, replicas := f.HighestTriggerDemand(); replicas > 0 {
 		return reason{function.CodeTrigger, "its trigger " + trigger + " requests replicas"}
 	}
-	if f.RequestedReplicas == 0 && f.isVerifyingDeploy(ev.now) {
+	if f.DesiredReplicas == 0 && f.isVerifyingDeploy(ev.now) {
 		return reason{function.CodeDeployed, "its pod template changed (SlimFaas/WakeOnDeploy)"}
 	}
 	if ev.hasUnfinishedWake(f, latestTime(f.LastObservedActivityAt, f.LastWakeRequestAt)) {
@@ -146,7 +146,7 @@ func (ev *Evaluator) wakeCause(f *Function) reason {
 // wake request may be long gone by the time they are ready. The wake ends if an operator intervenes, and at the
 // latest when their start timeouts have passed.
 func (ev *Evaluator) hasUnfinishedWake(f *Function, wokenAt time.Time) bool {
-	if _, isPinned := f.activeOverride(ev.now); isPinned || !f.WaitedForDependencies || f.RequestedReplicas > 0 {
+	if _, isPinned := f.activeOverride(ev.now); isPinned || !f.WaitedForDependencies || f.DesiredReplicas > 0 {
 		return false
 	}
 	deadline := wokenAt
@@ -154,7 +154,7 @@ func (ev *Evaluator) hasUnfinishedWake(f *Function, wokenAt time.Time) bool {
 		dep := ev.byName[name]
 		pinnedReplicas, isPinned := dep.activeOverride(ev.now)
 		isHeldAsleep := dep.Paused || (isPinned && pinnedReplicas == 0) ||
-			(ev.staysStopped(dep) && dep.RequestedReplicas == 0)
+			(ev.staysStopped(dep) && dep.DesiredReplicas == 0)
 		if isHeldAsleep || dep.isStartOverdue(ev.now) {
 			return false
 		}
@@ -209,7 +209,7 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 		}
 		dependentNeed := directNeeds[f.Name]
 		// An awake function may use its dependencies at any moment.
-		if dependentNeed.cause.code == "" && f.RequestedReplicas > 0 {
+		if dependentNeed.cause.code == "" && f.DesiredReplicas > 0 {
 			dependentNeed.cause = reason{function.CodeIdle, "it is awake"}
 		}
 		dependencies := ev.transitiveDependencies(f)
@@ -324,8 +324,8 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: this function cannot wake "+
 				"until you start that one, for example with "+ev.suggest.Command("wake", name))
 			unready = append(unready, name)
-		case dep.ExitedSuccessfully:
-		case ev.staysStopped(dep) && dep.RequestedReplicas == 0:
+		case dep.RanToCompletion:
+		case ev.staysStopped(dep) && dep.DesiredReplicas == 0:
 			warnings = append(warnings, "DependsOn lists "+name+", which was stopped manually: start it again, for "+
 				"example with "+ev.suggest.Command("wake", name)+". A call that wakes this function starts it too")
 			unready = append(unready, name)
@@ -348,8 +348,8 @@ func (ev *Evaluator) readyThreshold(f *Function) int {
 	if f.ExternallyManaged {
 		threshold = 1
 	}
-	if f.RequestedReplicas > 0 {
-		threshold = min(threshold, f.RequestedReplicas)
+	if f.DesiredReplicas > 0 {
+		threshold = min(threshold, f.DesiredReplicas)
 	}
 	if pinnedReplicas, isPinned := f.activeOverride(ev.now); isPinned {
 		threshold = min(threshold, pinnedReplicas)

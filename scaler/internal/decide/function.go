@@ -53,12 +53,12 @@ type Function struct {
 	WasUndoingUserStop bool
 	// WasAsleep is true if no replica was requested at the previous decision. A wake often precedes the next one.
 	WasAsleep bool
-	// ExitedSuccessfully is true if the function ended by itself without an error and should stay stopped.
+	// RanToCompletion is true if the function ended by itself without an error and should stay stopped.
 	// Its dependents treat it as ready. With StartsWhenCalled, its own calls and wakes start it again.
-	ExitedSuccessfully, StartsWhenCalled bool
+	RanToCompletion, StartsWhenCalled bool
 
-	RequestedReplicas int // replicas asked of the orchestrator
-	ReadyReplicas     int
+	DesiredReplicas int // replicas asked of the orchestrator
+	ReadyReplicas   int
 	// ReadyFor names the dependents that need not wait for it although it is not ready. "*" stands for all.
 	ReadyFor []string
 	// FailedFor names the dependents that no longer wait for it because it has failed.
@@ -77,8 +77,8 @@ type Function struct {
 	CallTimeout time.Duration
 	// BusyReason describes work in its replicas that the orchestrator reports, such as a `docker exec`, or is empty.
 	BusyReason string
-	// DeploymentReason says why a deployment, such as a migration, needs it to stay awake, or is empty.
-	DeploymentReason string
+	// NeededByDeployment says why a deployment, such as a migration, needs it to stay awake, or is empty.
+	NeededByDeployment string
 	// StayAwakeReason is the orchestrator's reason why the idle timeout does not apply, or empty.
 	StayAwakeReason string
 	// BlockingReplica names an old replica that must exit before the function starts from zero, or is empty.
@@ -158,7 +158,7 @@ func (f *Function) HighestTriggerDemand() (trigger string, replicas int) {
 	if f.AutoscalerInputs == nil || f.ExternalAutoscaler != "" {
 		return "", 0
 	}
-	return scale.TriggerDemand(f.Spec.Scale, f.RequestedReplicas, f.AutoscalerInputs.Triggers)
+	return scale.TriggerDemand(f.Spec.Scale, f.DesiredReplicas, f.AutoscalerInputs.Triggers)
 }
 
 // OpenCalls counts the calls in progress or waiting at all edges.
@@ -230,12 +230,12 @@ func (f *Function) effectiveStartTimeout() time.Duration {
 // isVerifyingDeploy reports whether the function is to start, or was started, to show that a new pod template works.
 func (f *Function) isVerifyingDeploy(now time.Time) bool {
 	return f.Spec.WakeOnDeploy && !f.DeployedAt.IsZero() &&
-		(f.RequestedReplicas > 0 || now.Before(f.DeployedAt.Add(f.effectiveStartTimeout())))
+		(f.DesiredReplicas > 0 || now.Before(f.DeployedAt.Add(f.effectiveStartTimeout())))
 }
 
 // isStartOverdue reports whether the start timeout has passed without a ready replica.
 func (f *Function) isStartOverdue(now time.Time) bool {
-	return f.RequestedReplicas > 0 && f.ReadyReplicas == 0 && !f.UnreadySince.IsZero() &&
+	return f.DesiredReplicas > 0 && f.ReadyReplicas == 0 && !f.UnreadySince.IsZero() &&
 		!now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
 }
 

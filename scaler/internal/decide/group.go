@@ -44,7 +44,7 @@ type Member struct {
 
 // isWanted reports whether the member has been asked to run, or may have been.
 func (m *Member) isWanted() bool {
-	return (m.RequestedReplicas > 0 && !m.ExitedSuccessfully) || m.ScaleInFlight || m.StartUnconfirmed ||
+	return (m.DesiredReplicas > 0 && !m.RanToCompletion) || m.ScaleInFlight || m.StartUnconfirmed ||
 		m.Restart.IsReplacing()
 }
 
@@ -243,7 +243,7 @@ func (p *groupPass) hasMember(name string) bool {
 func (p *groupPass) updateFormerHolder() (isRunning bool) {
 	f := p.ev.byName[p.formerHolder]
 	switch {
-	case f != nil && f.HasInvalidConfig && f.RequestedReplicas+f.ExistingReplicas > 0:
+	case f != nil && f.HasInvalidConfig && f.DesiredReplicas+f.ExistingReplicas > 0:
 		return true
 	case f != nil || !p.ev.now.Before(p.leftAt.Add(removedHolderGrace)):
 		p.formerHolder = ""
@@ -280,7 +280,7 @@ func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
 			p.waitingSince[m.Name] = p.ev.now
 		}
 		// A member that has exited by itself is started again only for its own calls.
-		if p.wantsToStart(m) || (m.ExitedSuccessfully && !m.isWanted() && p.ev.hasWaitingWork(m.Function, time.Time{})) {
+		if p.wantsToStart(m) || (m.RanToCompletion && !m.isWanted() && p.ev.hasWaitingWork(m.Function, time.Time{})) {
 			waiters = append(waiters, m)
 		}
 	}
@@ -292,7 +292,7 @@ func (p *groupPass) updateWaiters(holder *Member) (waiters []*Member) {
 
 // wantsToStart reports whether the member is asleep and would start now if it were in no group.
 func (p *groupPass) wantsToStart(m *Member) bool {
-	return m.RequestedReplicas == 0 && p.ev.decideDemand(m.Function).Replicas > 0
+	return m.DesiredReplicas == 0 && p.ev.decideDemand(m.Function).Replicas > 0
 }
 
 // grant begins the next turn in a free group and returns its holder. If nobody may start yet, it returns nil and

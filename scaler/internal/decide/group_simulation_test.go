@@ -134,13 +134,13 @@ func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 	m.hadOwnWork = mustStop && (m.hadOwnWork || m.busyFor > 0)
 	m.isBusyAfterDrain = false
 	switch {
-	case d.Replicas > m.RequestedReplicas:
+	case d.Replicas > m.DesiredReplicas:
 		for _, other := range s.members {
 			if other.hasProcess {
 				return fmt.Errorf("%s starts while %s runs, want one member at a time", m.Name, other.Name)
 			}
 		}
-		m.RequestedReplicas = d.Replicas
+		m.DesiredReplicas = d.Replicas
 		m.hasProcess = true
 		m.readyIn = m.startSteps
 		m.DiscoveredOrStartedAt = s.now
@@ -153,7 +153,7 @@ func (s *groupSimulation) act(m *simulatedMember, d decide.Decision) error {
 	case isBusy:
 		m.isBusyAfterDrain = true
 	default:
-		m.RequestedReplicas = 0
+		m.DesiredReplicas = 0
 		m.ReadyReplicas = 0
 		m.drainedFor = 0
 		m.running = nil
@@ -176,7 +176,7 @@ func (m *simulatedMember) advance(now time.Time, random *rand.Rand) {
 	if m.endsIn == 0 {
 		m.hasProcess = false
 	}
-	if m.readyIn == 0 && m.RequestedReplicas > 0 && !m.crashes {
+	if m.readyIn == 0 && m.DesiredReplicas > 0 && !m.crashes {
 		m.ReadyReplicas = 1
 		m.ReadySince = now
 		m.UnreadySince = time.Time{}
@@ -198,7 +198,7 @@ func (m *simulatedMember) advance(now time.Time, random *rand.Rand) {
 		m.waited = nil
 	}
 	m.OpenCalls = decide.OpenCalls{InFlight: len(m.running), WaitingForReplica: len(m.waited)}
-	m.IdleStates = make([]decide.ReplicaIdleState, m.RequestedReplicas)
+	m.IdleStates = make([]decide.ReplicaIdleState, m.DesiredReplicas)
 	for i := range m.IdleStates {
 		m.IdleStates[i].Outcome = decide.IdlePassed
 		if m.isBusy() {

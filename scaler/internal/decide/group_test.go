@@ -34,7 +34,7 @@ func newTrio() *trio {
 }
 
 func setMemberReplicas(m *decide.Member, requested, ready int) {
-	m.RequestedReplicas = requested
+	m.DesiredReplicas = requested
 	m.ReadyReplicas = ready
 	m.HasProcess = requested > 0
 }
@@ -137,9 +137,9 @@ func TestWhenHolderYields(t *testing.T) {
 		"a cannot be stopped":         {func(g *trio) { g.a.NoScaleDownReason = "a sidecar" }, never},
 		"a is scaled by others":       {func(g *trio) { g.a.ExternallyManaged = true }, never},
 		"nothing may stop":            {func(g *trio) { g.limits.NoStop = true }, never},
-		"b has exited":                {func(g *trio) { g.b.RequestedReplicas, g.b.ExitedSuccessfully = 1, true }, groupMinStay},
-		"b has exited and is paused":  {func(g *trio) { g.b.ExitedSuccessfully, g.b.Paused = true, true }, never},
-		"b has exited and is invalid": {func(g *trio) { g.b.ExitedSuccessfully, g.b.HasInvalidConfig = true, true }, never},
+		"b has exited":                {func(g *trio) { g.b.DesiredReplicas, g.b.RanToCompletion = 1, true }, groupMinStay},
+		"b has exited and is paused":  {func(g *trio) { g.b.RanToCompletion, g.b.Paused = true, true }, never},
+		"b has exited and is invalid": {func(g *trio) { g.b.RanToCompletion, g.b.HasInvalidConfig = true, true }, never},
 		"b awaits a deployment":       {func(g *trio) { g.b.AwaitsDeployment = true }, never},
 	} {
 		g := newTrio()

@@ -164,7 +164,7 @@ func HasEarlierWork(f *Function) bool {
 
 // holdOfDependents returns the state of the calls to the holder's dependents.
 func (p *groupPass) holdOfDependents(holder *Member) DependentsHold {
-	if p.turn.phase < drainingDependents || holder.RequestedReplicas == 0 {
+	if p.turn.phase < drainingDependents || holder.DesiredReplicas == 0 {
 		return DependentsHold{}
 	}
 	hasEarlierWork := p.turn.phase == drainingDependents && slices.ContainsFunc(p.dependents[holder.Name], HasEarlierWork)

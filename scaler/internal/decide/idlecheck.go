@@ -76,13 +76,13 @@ func (ev *Evaluator) applyIdleCheck(f *Function, d *Decision) {
 		}
 	}
 	if peer := ev.uncheckedCyclePeer(f); peer != "" && d.StopsAllAtOnce() && !d.HeldByIdleCheck {
-		d.Replicas = f.RequestedReplicas
+		d.Replicas = f.DesiredReplicas
 		d.Reason = peer + ", which depends on it, has not passed its idle check"
 		d.Code = function.CodeIdleCheck
 		d.WhatWouldChangeIt = "scales down together with " + peer
 		d.Kind = NoChange
 	}
-	if d.HeldByIdleCheck && d.Replicas == f.RequestedReplicas {
+	if d.HeldByIdleCheck && d.Replicas == f.DesiredReplicas {
 		d.Kind = NoChange
 	}
 }
@@ -100,14 +100,14 @@ func (ev *Evaluator) replicasToKeep(f *Function, drainsBusyReplicas bool) (keep 
 		}
 		switch {
 		case f.ExternalAutoscaler != "", drainsBusyReplicas: // all or nothing, or the choice needs every result
-			keep = f.RequestedReplicas
+			keep = f.DesiredReplicas
 		case f.StopsByOrdinal:
 			keep = i + 1
 		default:
 			keep++
 		}
 	}
-	return min(keep, f.RequestedReplicas), cause
+	return min(keep, f.DesiredReplicas), cause
 }
 
 // describeIdleHold explains in d why a replica in the given state is kept.
@@ -139,7 +139,7 @@ func describeIdleHold(d *Decision, check *function.IdleCheck, state ReplicaIdleS
 func (ev *Evaluator) uncheckedCyclePeer(f *Function) string {
 	for _, name := range ev.cycles[f.Name] {
 		peer := ev.byName[name]
-		if peer == f || peer.Paused || peer.RequestedReplicas <= peer.Spec.ReplicasMin {
+		if peer == f || peer.Paused || peer.DesiredReplicas <= peer.Spec.ReplicasMin {
 			continue
 		}
 		if slices.ContainsFunc(peer.IdleStates, func(s ReplicaIdleState) bool {

@@ -19,11 +19,11 @@ func TestIdleCheckKeepsExactlyTheReplicasThatMayBeWorking(t *testing.T) {
 		spec.ReplicasMin, spec.IdleCheck = random.IntN(2), &function.IdleCheck{Path: "/", MaxDelay: time.Hour}
 		count := 1 + random.IntN(4)
 		f := &decide.Function{
-			Name:              "f",
-			Spec:              &spec,
-			RequestedReplicas: count,
-			ReadyReplicas:     count,
-			StopsByOrdinal:    random.IntN(2) == 0,
+			Name:            "f",
+			Spec:            &spec,
+			DesiredReplicas: count,
+			ReadyReplicas:   count,
+			StopsByOrdinal:  random.IntN(2) == 0,
 		}
 		working := 0
 		for i := range count {

@@ -24,10 +24,10 @@ func TestActiveFunctionIsRaisedToItsActiveMinimum(t *testing.T) {
 		}, 3},
 		"it has only become ready":  {func(api, _, _ *decide.Function) { api.ReadySince = recently }, 1},
 		"a dependent was called":    {func(_, web, _ *decide.Function) { called(web) }, 3},
-		"a dependent is only awake": {func(_, web, _ *decide.Function) { web.RequestedReplicas = 1 }, 1},
+		"a dependent is only awake": {func(_, web, _ *decide.Function) { web.DesiredReplicas = 1 }, 1},
 		"it has more": {func(api, _, _ *decide.Function) {
 			called(api)
-			api.RequestedReplicas = 4
+			api.DesiredReplicas = 4
 		}, 4},
 		"its dependency is starting": {func(api, _, db *decide.Function) {
 			called(api)
@@ -52,13 +52,13 @@ func TestActiveFunctionIsRaisedToItsActiveMinimum(t *testing.T) {
 			}
 		}, 1},
 	} {
-		db := newFunction("db", func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas = 1, 1 })
+		db := newFunction("db", func(f *decide.Function) { f.DesiredReplicas, f.ReadyReplicas = 1, 1 })
 		web := newFunction("web", func(f *decide.Function) { f.Spec.DependsOn = []string{"api"} })
 		api := newFunction("api", func(f *decide.Function) {
 			f.Spec.ReplicasMin = 1
 			f.Spec.ReplicasAtStart = 3
 			f.Spec.DependsOn = []string{"db"}
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyReplicas = 1
 		})
 		c.edit(api, web, db)

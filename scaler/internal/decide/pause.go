@@ -24,9 +24,9 @@ func (ev *Evaluator) decidePaused(f *Function) Decision {
 		WhatWouldChangeIt:      "stays at 0 replicas until you run: " + ev.suggest.Line("resume", f.Name),
 	}
 	mayWait := f.PauseDeadline.IsZero() || ev.now.Before(f.PauseDeadline)
-	if mayWait && f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.OwedCallbacks() > 0 {
+	if mayWait && f.DesiredReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.OwedCallbacks() > 0 {
 		d.ReevaluateAt = f.PauseDeadline
-		d.Replicas = f.RequestedReplicas
+		d.Replicas = f.DesiredReplicas
 		d.Kind = NoChange
 		d.Reason += "; its running async calls finish first"
 	}
@@ -40,7 +40,7 @@ func (ev *Evaluator) decidePaused(f *Function) Decision {
 
 // pausedDependency returns a paused function without which the sleeping function f cannot start, or "".
 func (ev *Evaluator) pausedDependency(f *Function) string {
-	if !ev.anyPaused || f.RequestedReplicas > 0 {
+	if !ev.anyPaused || f.DesiredReplicas > 0 {
 		return ""
 	}
 	unreadyDeps, _ := ev.unreadyDependencies(f) // excludes cycles, so the recursion ends

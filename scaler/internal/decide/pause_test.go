@@ -22,12 +22,12 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 			f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true
 		},
 		"scaled by hand": func(f *decide.Function) {
-			f.RequestedReplicas = 2
+			f.DesiredReplicas = 2
 			f.ReadyReplicas = 2
 			f.DiscoveredOrStartedAt = noon
 		},
 		"with autoscaler": func(f *decide.Function) {
-			f.RequestedReplicas = 2
+			f.DesiredReplicas = 2
 			f.ExternalAutoscaler = "an HPA"
 		},
 	} {
@@ -63,7 +63,7 @@ func TestPausedFunctionLetsItsDependenciesSleep(t *testing.T) {
 		f.AsyncCalls.Queued = 5
 		f.Spec.DependsOn = []string{"db"}
 	})
-	db := newFunction("db", func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas = 1, 1 })
+	db := newFunction("db", func(f *decide.Function) { f.DesiredReplicas, f.ReadyReplicas = 1, 1 })
 	if d := decide.NewEvaluator(noon, []*decide.Function{paused, db}).Decide(db); d.Replicas != 0 {
 		t.Errorf("Decide(db) = %+v, want 0 replicas", d)
 	}
@@ -73,7 +73,7 @@ func TestPauseWaitsForCallbacks(t *testing.T) {
 	t.Parallel()
 	f := newFunction("api", func(f *decide.Function) {
 		f.Paused = true
-		f.RequestedReplicas = 2
+		f.DesiredReplicas = 2
 		f.ReadyReplicas = 2
 		f.AsyncCalls.AwaitingCallback = 1
 	})
@@ -96,15 +96,15 @@ func TestKeepAwakeWaitsForDependenciesOnlyInFirstStage(t *testing.T) {
 		wantReplicas int
 	}{
 		"dependency starts": {decide.WakeAfterDependencies, func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 		}, 0},
 		"dependency is ready": {decide.WakeAfterDependencies, func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyReplicas = 1
 		}, 2},
 		"dependency is paused": {decide.WakeAfterDependencies, func(f *decide.Function) { f.Paused = true }, 2},
 		"dependency never gets ready": {decide.WakeIgnoringDependencies, func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 		}, 2},
 	} {
 		web := newFunction("web", func(f *decide.Function) {

@@ -26,7 +26,7 @@ func TestRateLimitCapsQueueSeconds(t *testing.T) {
 		f.Spec.Scale = &function.Scale{Target: &function.Target{QueueSeconds: 10}}
 		f.Spec.NumberParallelRequestPerPod = 1
 		f.Spec.Configuration.DefaultAsync.RateLimit = limit
-		f.RequestedReplicas = 1
+		f.DesiredReplicas = 1
 		f.ReadyReplicas = 1
 		f.AsyncCalls.Queued = 60
 		f.AutoscalerInputs = &decide.AutoscalerInputs{History: &scale.History{}, Counts: scale.Counts{Queued: 60}}
@@ -65,7 +65,7 @@ func TestReasonNamesRateLimit(t *testing.T) {
 		"asleep with delayed calls":      {0, 0, time.Hour, function.ReasonAsleep},
 	} {
 		f := newFunction("f", nil)
-		f.RequestedReplicas = tt.replicas
+		f.DesiredReplicas = tt.replicas
 		f.ReadyReplicas = tt.replicas
 		f.LastKnownActivityAt = noon
 		f.AsyncCalls = decide.AsyncCalls{

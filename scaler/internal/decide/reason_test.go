@@ -16,29 +16,29 @@ func TestReasonAndNextStep(t *testing.T) {
 	}{
 		"asleep": {nil, "it sleeps: nobody calls it", "wakes on the next call, wake request or scheduled wake-up"},
 		"idle": {
-			func(f *decide.Function) { f.RequestedReplicas, f.LastKnownActivityAt = 1, ago(time.Second) },
+			func(f *decide.Function) { f.DesiredReplicas, f.LastKnownActivityAt = 1, ago(time.Second) },
 			"it was active within its idle time", "sleeps at 2026-03-10T12:00:09Z unless it is called",
 		},
 		"at its minimum": {
-			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.Spec.ReplicasMin = 1, 1, 1 },
+			func(f *decide.Function) { f.DesiredReplicas, f.OpenCalls.InFlight, f.Spec.ReplicasMin = 1, 1, 1 },
 			"calls are in progress", "stays at its minimum replica count of 1 (SlimFaas/ReplicasMin)",
 		},
 		"kept awake": {
 			func(f *decide.Function) {
-				f.RequestedReplicas = 1
+				f.DesiredReplicas = 1
 				f.KeepAwakeStage = decide.WakeAfterDependencies
 			},
 			"an operator keeps every function awake (slimfaas wake-all)", "stays awake until `slimfaas wake-all --undo`",
 		},
 		"only a stream is open": {
-			func(f *decide.Function) { f.RequestedReplicas, f.OpenCalls.InFlight, f.OpenCalls.Streams = 1, 1, 1 },
+			func(f *decide.Function) { f.DesiredReplicas, f.OpenCalls.InFlight, f.OpenCalls.Streams = 1, 1, 1 },
 			"an open stream or WebSocket keeps it awake",
 			"sleeps 10s after the last stream or WebSocket closes; " +
 				"close the client, or set SlimFaas/StreamIdleTimeout to close idle streams",
 		},
 		"a stream and another call": {
 			func(f *decide.Function) {
-				f.RequestedReplicas = 2
+				f.DesiredReplicas = 2
 				f.OpenCalls.InFlight = 2
 				f.OpenCalls.Streams = 1
 				f.Spec.ReplicasMin = 1

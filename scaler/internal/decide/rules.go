@@ -44,7 +44,7 @@ func (ev *Evaluator) decideDemand(f *Function) Decision {
 func (ev *Evaluator) decideUnmanaged(f *Function) (d Decision, isUnmanaged bool) {
 	if f.HasInvalidConfig {
 		return Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Kind:              Unmanaged,
 			Reason:            cmp.Or(f.SetupError, "it has invalid annotations, so SlimFaas does not scale it"),
 			Code:              function.CodeInvalid,
@@ -53,7 +53,7 @@ func (ev *Evaluator) decideUnmanaged(f *Function) (d Decision, isUnmanaged bool)
 	}
 	if f.ExternallyManaged {
 		return Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Kind:              Unmanaged,
 			Reason:            "it is not scaled by SlimFaas (" + cmp.Or(f.ManagedBy, "debugUrl") + ")",
 			Code:              function.CodeScaledExternally,
@@ -63,7 +63,7 @@ func (ev *Evaluator) decideUnmanaged(f *Function) (d Decision, isUnmanaged bool)
 	if f.isKeptStopped() {
 		return ev.decideKeptStopped(f), true
 	}
-	if f.ExitedSuccessfully && f.StartsWhenCalled && !ev.isCalled(f) && ev.wakeCause(f).code != function.CodeWoken {
+	if f.RanToCompletion && f.StartsWhenCalled && !ev.isCalled(f) && ev.wakeCause(f).code != function.CodeWoken {
 		return Decision{
 			Kind:              Unmanaged,
 			Reason:            "it exited successfully",
@@ -71,9 +71,9 @@ func (ev *Evaluator) decideUnmanaged(f *Function) (d Decision, isUnmanaged bool)
 			Code:              function.CodeCompleted,
 		}, true
 	}
-	if f.ExitedSuccessfully && !f.StartsWhenCalled {
+	if f.RanToCompletion && !f.StartsWhenCalled {
 		return Decision{
-			Replicas:          f.RequestedReplicas,
+			Replicas:          f.DesiredReplicas,
 			Kind:              Unmanaged,
 			Reason:            "it exited successfully and is not restarted",
 			Code:              function.CodeCompleted,
@@ -102,11 +102,11 @@ func (ev *Evaluator) holdCallsForDependencies(f *Function, d *Decision, unreadyD
 	d.BlockingStop = ev.stoppedDependency(f)
 	for _, name := range unreadyDeps {
 		dep := ev.byName[name]
-		if f.RequestedReplicas == 0 || !ev.blocksCalls(dep) { // if f is asleep, the dependency delays only its start
+		if f.DesiredReplicas == 0 || !ev.blocksCalls(dep) { // if f is asleep, the dependency delays only its start
 			continue
 		}
 		d.DepsBlockingCalls = append(d.DepsBlockingCalls, name)
-		if dep.RequestedReplicas > 0 && !dep.UnreadySince.IsZero() {
+		if dep.DesiredReplicas > 0 && !dep.UnreadySince.IsZero() {
 			d.ReevaluateAt = earliest(d.ReevaluateAt, dep.UnreadySince.Add(dep.effectiveStartTimeout()))
 		}
 	}
@@ -115,7 +115,7 @@ func (ev *Evaluator) holdCallsForDependencies(f *Function, d *Decision, unreadyD
 // blocksCalls reports whether the calls to awake functions wait for dep, their unready dependency. Once its start is
 // overdue they no longer do, because the functions may work without it.
 func (ev *Evaluator) blocksCalls(dep *Function) bool {
-	staysAsleep := dep.Paused || (ev.staysStopped(dep) && dep.RequestedReplicas == 0)
+	staysAsleep := dep.Paused || (ev.staysStopped(dep) && dep.DesiredReplicas == 0)
 	return dep.ReadyReplicas == 0 && !staysAsleep && !dep.isStartOverdue(ev.now)
 }
 
@@ -130,17 +130,17 @@ func (ev *Evaluator) followSchedule(f *Function, d *Decision) {
 }
 
 func applyPlatformLimits(f *Function, d *Decision) {
-	if f.ExternalAutoscaler != "" && d.Replicas != f.RequestedReplicas && d.Replicas > 0 && f.RequestedReplicas > 0 {
+	if f.ExternalAutoscaler != "" && d.Replicas != f.DesiredReplicas && d.Replicas > 0 && f.DesiredReplicas > 0 {
 		d.Reason = fmt.Sprintf("%s scales it while it is awake; SlimFaas would decide: %s", f.ExternalAutoscaler, d.Reason)
 		d.Code = function.CodeScaledExternally
-		d.Replicas = f.RequestedReplicas
+		d.Replicas = f.DesiredReplicas
 		d.Kind = NoChange
 	}
-	if d.Replicas > f.RequestedReplicas && f.SchedulingFailure != "" {
+	if d.Replicas > f.DesiredReplicas && f.SchedulingFailure != "" {
 		d.Reason = fmt.Sprintf("it needs %d replicas, but a replica cannot be scheduled: %s", d.Replicas, f.SchedulingFailure)
 		d.Code = function.CodeUnschedulable
 		d.WhatWouldChangeIt = "scales up when there is capacity to schedule its replicas"
-		d.Replicas = f.RequestedReplicas
+		d.Replicas = f.DesiredReplicas
 		d.Kind = NoChange
 	}
 	if d.Replicas > 0 && f.BlockingReplica != "" {
@@ -155,7 +155,7 @@ func applyPlatformLimits(f *Function, d *Decision) {
 func (ev *Evaluator) recordIntent(f *Function, d *Decision) {
 	_, isPinned := f.activeOverride(ev.now)
 	skipsIdleCheck := f.Paused || (isPinned && f.ReplicaOverride.Force)
-	d.NeedsIdleCheck = f.Spec.IdleCheck != nil && d.Replicas < f.RequestedReplicas && !skipsIdleCheck
+	d.NeedsIdleCheck = f.Spec.IdleCheck != nil && d.Replicas < f.DesiredReplicas && !skipsIdleCheck
 	d.IsForcedToSleep = d.Replicas == 0 && (d.Kind == ManualOverride || d.Kind == Pause)
 	d.EndsSleep = ev.endsSleep(f)
 	// The idle timeout stops an unready function after its start timeout too, but counts it from the last call. That is
@@ -204,7 +204,7 @@ func (ev *Evaluator) applyRestart(f *Function, d *Decision) {
 			d.Kind = RollingRestart
 		}
 	case r.KeepsAwake:
-		d.Replicas = f.RequestedReplicas
+		d.Replicas = f.DesiredReplicas
 		d.Kind = NoChange
 		d.WhatWouldChangeIt = "the restart ends when the new replicas are ready"
 	default:
@@ -220,8 +220,8 @@ func preventScaleDown(f *Function, d *Decision) {
 	switch {
 	case f.NoScaleDownReason == "":
 		return
-	case d.Replicas < f.RequestedReplicas:
-		d.Replicas = f.RequestedReplicas
+	case d.Replicas < f.DesiredReplicas:
+		d.Replicas = f.DesiredReplicas
 		d.Kind = NoChange
 		d.WhatWouldChangeIt = "scales down once the workload's configuration allows it"
 	case d.Code == function.CodeIdle && d.Replicas > f.Spec.ReplicasMin: // clients would count down to its sleep

@@ -25,7 +25,7 @@ func TestOrderOfRules(t *testing.T) {
 	restarting := func(f *decide.Function) {
 		f.RestartInput = &restart.Input{
 			Now:               now,
-			RequestedReplicas: 1,
+			DesiredReplicas:   1,
 			NoScaleDownReason: f.NoScaleDownReason,
 			Replicas:          []restart.Replica{{Victim: drain.Victim{Name: "f-0"}, IsReady: true}},
 		}
@@ -47,7 +47,7 @@ func TestOrderOfRules(t *testing.T) {
 		"protection over pause":      {[]edit{protected, paused}, 1, decide.NoChange, function.CodeNoScaleDown},
 		"protection over restart":    {[]edit{protected, called, restarting}, 1, decide.NoChange, function.CodeCalls},
 	} {
-		f := &decide.Function{Name: "f", Spec: new(function.Default()), RequestedReplicas: 1, ReadyReplicas: 1}
+		f := &decide.Function{Name: "f", Spec: new(function.Default()), DesiredReplicas: 1, ReadyReplicas: 1}
 		for _, edit := range c.edits {
 			edit(f)
 		}

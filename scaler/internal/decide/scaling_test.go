@@ -53,7 +53,7 @@ func TestTriggersAndSleep(t *testing.T) {
 		rules := tt.rules
 		rules.Triggers = []function.Trigger{tt.reading.Trigger}
 		f := newFunction("f", func(f *decide.Function) {
-			f.RequestedReplicas = tt.currentReplicas
+			f.DesiredReplicas = tt.currentReplicas
 			f.ReadyReplicas = tt.currentReplicas
 			f.LastKnownActivityAt = ago(time.Hour)
 			f.ExternalAutoscaler = tt.externalAutoscaler
@@ -94,7 +94,7 @@ func TestAutoscalingPrecedence(t *testing.T) {
 		for second := range 6 {
 			now := noon.Add(time.Duration(second) * time.Second)
 			f := newFunction("f", func(f *decide.Function) {
-				f.RequestedReplicas = 1
+				f.DesiredReplicas = 1
 				f.ReadyReplicas = 1
 				f.OpenCalls.InFlight = 12
 				f.LastKnownActivityAt = now
@@ -133,11 +133,11 @@ func TestOnlyCallsThatAnotherReplicaWouldTakeCount(t *testing.T) {
 		for second := range 6 {
 			now := noon.Add(time.Duration(second) * time.Second)
 			db := newFunction("db", func(db *decide.Function) {
-				db.RequestedReplicas = 2
+				db.DesiredReplicas = 2
 				db.ReadyReplicas = 1
 			})
 			f := newFunction("f", func(f *decide.Function) {
-				f.RequestedReplicas = 2
+				f.DesiredReplicas = 2
 				f.ReadyReplicas = 2
 				f.OpenCalls = decide.OpenCalls{InFlight: 2, WaitingForReplica: 2}
 				f.Spec.DependsOn = []string{"db"}

@@ -69,7 +69,7 @@ func (t Turn) withDependency(now time.Time, m *Member, memberTurn Turn) Turn {
 	t.Hold.Serves = t.Hold.Serves || memberTurn.holdOfDependents.Serves
 	t.Hold.HasServed = t.Hold.HasServed || memberTurn.holdOfDependents.HasServed
 	// Calls wait even for an indirect dependency, because only waiting calls get that member its next turn.
-	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.ExitedSuccessfully &&
+	isAbsent := m.ReadyReplicas == 0 && m.isManaged() && !m.Paused && !m.StoppedByUser && !m.RanToCompletion &&
 		!m.isStartOverdue(now)
 	if memberTurn.ChecksIdle {
 		t.ChecksIdle = true
@@ -90,7 +90,7 @@ func (t *Turn) apply(f *Function, d *Decision) {
 		return
 	}
 	for _, name := range t.awaitedMembers {
-		if f.RequestedReplicas > 0 && !slices.Contains(d.DepsBlockingCalls, name) {
+		if f.DesiredReplicas > 0 && !slices.Contains(d.DepsBlockingCalls, name) {
 			d.DepsBlockingCalls = append(d.DepsBlockingCalls, name)
 		}
 	}
@@ -103,7 +103,7 @@ func (t *Turn) apply(f *Function, d *Decision) {
 	}
 	group := "the exclusive group " + t.group
 	switch {
-	case t.MayStart && (f.ExitedSuccessfully || t.repeatsStart):
+	case t.MayStart && (f.RanToCompletion || t.repeatsStart):
 		d.Replicas = 1
 		d.Kind = ScaleUp
 		d.Reason = "it is its turn in " + group
@@ -119,7 +119,7 @@ func (t *Turn) apply(f *Function, d *Decision) {
 		d.Code = function.CodeExclusiveGroup
 		d.WhatWouldChangeIt = "starts again on its next turn"
 		d.DrainsBusyReplicas = t.handover.drainsWhileBusy
-	case f.RequestedReplicas == 0 && d.Replicas > 0 && !t.MayStart:
+	case f.DesiredReplicas == 0 && d.Replicas > 0 && !t.MayStart:
 		d.Replicas = 0
 		d.Kind = NoChange
 		d.Reason = "it is waiting for " + group + " to become free"
@@ -135,7 +135,7 @@ func (t *Turn) apply(f *Function, d *Decision) {
 	case d.Replicas > 1:
 		d.Replicas = 1
 		d.Warnings = append(d.Warnings, "it is limited to one replica, because it is in "+group)
-		if f.RequestedReplicas > 1 {
+		if f.DesiredReplicas > 1 {
 			d.Kind = ManualOverride
 			d.Reason = "only one replica may run in " + group
 			d.Code = function.CodeExclusiveGroup
@@ -150,7 +150,7 @@ func (t *Turn) apply(f *Function, d *Decision) {
 // delayHandover keeps the replica of a yielding holder, unless it is to stop anyway.
 func (t *Turn) delayHandover(f *Function, d *Decision, reason, condition string) {
 	if d.Replicas > 0 {
-		d.Replicas = min(f.RequestedReplicas, 1)
+		d.Replicas = min(f.DesiredReplicas, 1)
 		d.Kind = NoChange
 		d.Reason = reason
 		d.Code = function.CodeExclusiveGroup

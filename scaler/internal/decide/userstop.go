@@ -21,7 +21,7 @@ func (f *Function) isKeptStopped() bool { return !f.KeptStoppedSince.IsZero() }
 // decideKeptStopped returns the decision for a function that is kept stopped.
 func (ev *Evaluator) decideKeptStopped(f *Function) Decision {
 	return Decision{
-		Replicas:          f.RequestedReplicas,
+		Replicas:          f.DesiredReplicas,
 		Kind:              Unmanaged,
 		Reason:            "it was stopped manually, and no call starts it",
 		Code:              function.CodeStoppedByUser,
@@ -32,7 +32,7 @@ func (ev *Evaluator) decideKeptStopped(f *Function) Decision {
 
 // stoppedDependency returns the earliest stop of a dependency without which the sleeping function f cannot start.
 func (ev *Evaluator) stoppedDependency(f *Function) (stop UserStop) {
-	if !ev.anyKeptStopped || f.RequestedReplicas > 0 {
+	if !ev.anyKeptStopped || f.DesiredReplicas > 0 {
 		return UserStop{}
 	}
 	unreadyDeps, _ := ev.unreadyDependencies(f) // excludes cycles, so the recursion ends
@@ -67,8 +67,8 @@ func (ev *Evaluator) isCalled(f *Function) bool {
 func (ev *Evaluator) liftUserStops(functions []*Function) {
 	ev.liftedStops = map[string]bool{}
 	isStartedByCall := func(f *Function) bool {
-		canStart := !f.HasInvalidConfig && !f.Paused && !f.isKeptStopped() && (!f.ExitedSuccessfully || f.StartsWhenCalled)
-		return canStart && (f.RequestedReplicas == 0 || f.WasAsleep) && ev.isCalled(f)
+		canStart := !f.HasInvalidConfig && !f.Paused && !f.isKeptStopped() && (!f.RanToCompletion || f.StartsWhenCalled)
+		return canStart && (f.DesiredReplicas == 0 || f.WasAsleep) && ev.isCalled(f)
 	}
 	groups := map[function.GroupID]bool{}
 	for _, f := range functions {

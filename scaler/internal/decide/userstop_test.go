@@ -19,15 +19,15 @@ func TestOnlyACallThatStartsAFunctionUndoesStops(t *testing.T) {
 		"an async call": {func(f *decide.Function) { f.AsyncCalls.Queued = 1 }, "db worker redis"},
 		"a wake that has taken effect": {func(f *decide.Function) {
 			f.LastWakeRequestAt = noon
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.WasAsleep = true
 		}, "db worker redis"},
 		"a call while it runs": {func(f *decide.Function) {
 			f.OpenCalls.InFlight = 1
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 		}, ""},
 		"docker start": {func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.WasAsleep = true
 		}, ""},
 		"a call while it is paused": {func(f *decide.Function) {
@@ -69,7 +69,7 @@ func TestExitedServerStartsOnlyForItsOwnCalls(t *testing.T) {
 	t.Parallel()
 	for queued := range 2 {
 		api := newFunction("api", func(f *decide.Function) {
-			f.ExitedSuccessfully = true
+			f.RanToCompletion = true
 			f.StartsWhenCalled = true
 			f.Spec.ReplicasMin = 1
 			f.AsyncCalls.Queued = uint64(queued)
@@ -88,7 +88,7 @@ func TestUnreadyDependencyReleasesOnlyTheNamedDependents(t *testing.T) {
 	t.Parallel()
 	for readyFor, want := range map[string]int{"": 0, "other": 0, "app": 1, "*": 1} {
 		db := newFunction("db", func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyFor = strings.Fields(readyFor)
 		})
 		app := newFunction("app", func(f *decide.Function) {
@@ -110,13 +110,13 @@ func TestFailedDependencyReleasesOnlyTheNamedDependents(t *testing.T) {
 	for failedFor, wantHeld := range map[string]bool{"": true, "other job/app": true, "app": false} {
 		for requested := range 2 {
 			db := newFunction("db", func(f *decide.Function) {
-				f.RequestedReplicas = 1
+				f.DesiredReplicas = 1
 				f.UnreadySince = noon
 				f.FailedFor = strings.Fields(failedFor)
 			})
 			app := newFunction("app", func(f *decide.Function) {
 				f.Spec.DependsOn = []string{"db"}
-				f.RequestedReplicas = requested
+				f.DesiredReplicas = requested
 				f.OpenCalls.WaitingForReplica = 1
 			})
 			d := decide.NewEvaluator(noon, []*decide.Function{app, db}).Decide(app)
@@ -174,7 +174,7 @@ func TestDependencyOutlastsTheStopOfItsDependent(t *testing.T) {
 	t.Parallel()
 	for stoppedAgo, want := range map[time.Duration]int{time.Second: 1, 35 * time.Second: 1, 41 * time.Second: 0} {
 		db := newFunction("db", func(f *decide.Function) {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyReplicas = 1
 		})
 		app := newFunction("app", keepStopped)

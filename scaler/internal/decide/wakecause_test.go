@@ -53,7 +53,7 @@ func TestWakeCause(t *testing.T) {
 			db.Spec.ReplicasMinFrom = function.AnnotationMinIdleReplicas
 		}, function.ActivityMinimum, "MinIdleReplicas is 1"},
 		"docker start": {func(db, _ *decide.Function) {
-			db.RequestedReplicas = 1
+			db.DesiredReplicas = 1
 			db.DiscoveredOrStartedAt = noon
 		}, function.ActivityPlatform, "outside SlimFaas"},
 	} {

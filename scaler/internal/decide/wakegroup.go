@@ -50,7 +50,7 @@ func (ev *Evaluator) finishGroupWakes(functions []*Function, groupNeeds map[func
 	starts := map[function.GroupID]wakeNeed{}
 	for _, f := range functions {
 		id := f.WakeGroupID()
-		if id.Name == "" || f.Paused || f.isKeptStopped() || f.HasInvalidConfig || f.ExitedSuccessfully {
+		if id.Name == "" || f.Paused || f.isKeptStopped() || f.HasInvalidConfig || f.RanToCompletion {
 			continue
 		}
 		wokenAt := groupNeeds[id].lastWokenByOthersAt
@@ -76,7 +76,7 @@ func (ev *Evaluator) finishGroupWakes(functions []*Function, groupNeeds map[func
 // zero if that is past its start timeout, so a member that keeps crashing cannot keep the others awake.
 func (ev *Evaluator) startingUntil(f *Function, wokenAt time.Time) time.Time {
 	until := f.ReadySince
-	if f.RequestedReplicas > 0 && f.ReadyReplicas == 0 && len(f.ReadyFor) == 0 {
+	if f.DesiredReplicas > 0 && f.ReadyReplicas == 0 && len(f.ReadyFor) == 0 {
 		until = ev.now
 	}
 	cutoff := until.Add(-f.effectiveStartTimeout())

@@ -13,7 +13,7 @@ func TestWakeGroup(t *testing.T) {
 	type fn = *decide.Function
 	start := func(functions ...fn) {
 		for _, f := range functions {
-			f.RequestedReplicas = 1
+			f.DesiredReplicas = 1
 			f.ReadyReplicas = 1
 		}
 	}
@@ -21,7 +21,7 @@ func TestWakeGroup(t *testing.T) {
 	startSlowly := func(since time.Duration, web, worker fn) {
 		start(web)
 		web.LastObservedActivityAt = ago(since)
-		worker.RequestedReplicas = 1
+		worker.DesiredReplicas = 1
 		worker.DiscoveredOrStartedAt = ago(since)
 	}
 	// Before edit, web has a pending request if isCalled is set.
@@ -36,7 +36,7 @@ func TestWakeGroup(t *testing.T) {
 		"DependsOn orders starts": {true, func(_, worker, _ fn) { worker.Spec.DependsOn = []string{"db"} }, "web db"},
 		"a broken member":         {true, func(_, _, db fn) { db.HasInvalidConfig = true }, "web worker"},
 		"a paused member":         {true, func(_, _, db fn) { db.Paused = true }, "web worker"},
-		"a finished member":       {true, func(_, _, db fn) { db.ExitedSuccessfully = true }, "web worker"},
+		"a finished member":       {true, func(_, _, db fn) { db.RanToCompletion = true }, "web worker"},
 		"each has its own timeout": {false, func(web, worker, db fn) {
 			start(web, worker, db)
 			web.LastKnownActivityAt = ago(time.Minute)
@@ -75,7 +75,7 @@ func TestWakeGroup(t *testing.T) {
 		}, "db"},
 		"a deployment's need is not shared": {false, func(_, _, db fn) {
 			start(db)
-			db.DeploymentReason = "a migration is running"
+			db.NeededByDeployment = "a migration is running"
 		}, "db"},
 		"a request beside a TCP port is shared": {false, func(_, _, db fn) {
 			start(db)

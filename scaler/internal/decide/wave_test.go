@@ -24,7 +24,7 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 		for elapsed := time.Duration(0); elapsed < testDuration; elapsed += step {
 			now := noon.Add(elapsed)
 			f.OpenCalls = decide.OpenCalls{}
-			if hasCalls := elapsed%period < period/2; hasCalls && f.RequestedReplicas == 0 {
+			if hasCalls := elapsed%period < period/2; hasCalls && f.DesiredReplicas == 0 {
 				f.OpenCalls.WaitingForReplica = 1
 			} else if hasCalls {
 				f.OpenCalls.InFlight = 1
@@ -33,8 +33,8 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 				f.LastKnownActivityAt = now
 				f.LastObservedActivityAt = now
 			}
-			if d := decide.NewEvaluator(now, []*decide.Function{f}).Decide(f); d.Replicas != f.RequestedReplicas {
-				f.RequestedReplicas = d.Replicas
+			if d := decide.NewEvaluator(now, []*decide.Function{f}).Decide(f); d.Replicas != f.DesiredReplicas {
+				f.DesiredReplicas = d.Replicas
 				f.ReadyReplicas = d.Replicas
 				changes++
 			}

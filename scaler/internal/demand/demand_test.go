@@ -160,15 +160,15 @@ func TestAgesAreConvertedToLocalTime(t *testing.T) {
 	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.IsZero() {
 		t.Errorf("never active, and last is %v", lastActiveAt)
 	}
-	apply(2, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 3000})
+	apply(2, &wire.FunctionLoad{HasBeenActive: true, AgeMs: 3000})
 	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.Equal(startTime.Add(-3 * time.Second)) {
 		t.Errorf("last is %v", lastActiveAt)
 	}
-	apply(3, &wire.FunctionLoad{Streams: 1, AgeMs: 3000, ActiveBefore: true})
+	apply(3, &wire.FunctionLoad{Streams: 1, AgeMs: 3000, HasBeenActive: true})
 	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.Equal(startTime) {
 		t.Errorf("with an open stream, last is %v", lastActiveAt)
 	}
-	apply(4, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 1 << 63})
+	apply(4, &wire.FunctionLoad{HasBeenActive: true, AgeMs: 1 << 63})
 	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.Equal(startTime) {
 		t.Errorf("an older age moved last to %v", lastActiveAt)
 	}

@@ -163,7 +163,7 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		case hasOpenCalls(function):
 			l.markActive(function.GetFunction(), now)
 		// The function was active earlier, AgeMs before the report.
-		case function.GetActiveBefore():
+		case function.GetHasBeenActive():
 			l.markActive(function.GetFunction(), now.Add(-milliseconds(function.GetAgeMs())))
 		}
 	}

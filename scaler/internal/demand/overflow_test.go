@@ -27,7 +27,7 @@ func TestHugeValuesDoNotOverflow(t *testing.T) {
 					Function: "f", InFlight: math.MaxUint32, Streams: math.MaxUint32, Parked: math.MaxUint32,
 					Deliveries: math.MaxUint32,
 				},
-				{Function: "old", ActiveBefore: true, AgeMs: math.MaxUint64},
+				{Function: "old", HasBeenActive: true, AgeMs: math.MaxUint64},
 			},
 		})
 	}

@@ -198,9 +198,8 @@ func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
 	if f.GetOldestMs() > 0 {
 		calls.OldestDueAt = now.Add(-milliseconds(f.GetOldestMs()))
 	}
-	// AtOnce is the reduced concurrency limit of a function that reported being busy.
-	if f.GetAtOnce() > 0 {
-		calls.ConcurrencyLimit, calls.BusyStatus = int(f.GetAtOnce()), int(f.GetBusyStatus())
+	if f.GetThrottledLimit() > 0 {
+		calls.ConcurrencyLimit, calls.BusyStatus = int(f.GetThrottledLimit()), int(f.GetBusyStatus())
 		calls.BusyAt = now.Add(-milliseconds(f.GetBusyAgoMs()))
 	}
 	return calls

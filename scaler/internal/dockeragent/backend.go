@@ -46,7 +46,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
-	if reason := d.dependencies.noScaleDownReason(w); reason != "" && s.Replicas < before.Wanted {
+	if reason := d.dependencies.noScaleDownReason(w); reason != "" && s.Replicas < before.DesiredReplicas {
 		return before, fmt.Errorf("scaling %q: %w: %s", s.Function, agentapi.ErrInvalid, reason)
 	}
 	if s.Replicas > 0 && w.isKeptStopped() {
@@ -55,7 +55,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	shouldApply, err := d.publishedState.AdmitScale(s)
 	if shouldApply || (err == nil && s.End) {
 		d.opts.Log.Info("scaling function",
-			"fn", s.Function, "from", before.Wanted, "to", s.Replicas, "epoch", s.Epoch)
+			"fn", s.Function, "from", before.DesiredReplicas, "to", s.Replicas, "epoch", s.Epoch)
 		w.planner.Scale(time.Now(), s.Replicas, s.Victims)
 		if s.End { // stop the removed replicas even if the function normally pauses them, or has already
 			w.planner.ForceStop()
@@ -85,7 +85,7 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	w.planner.Scale(time.Now(), replicas, nil)
 	d.reconcile(w)
 	after := d.publishedState.ScaleResponse(s.Function)
-	if after.Wanted > 0 {
+	if after.DesiredReplicas > 0 {
 		return after, nil
 	}
 	reason := "Compose is replacing its container"

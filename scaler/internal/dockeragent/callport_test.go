@@ -63,8 +63,8 @@ func TestGuessedPortHoldsDependentsOnlyWhileItMayBeRight(t *testing.T) {
 		if strings.Join(state.ReadyFor, " ") != c.want || state.Replicas[0].State != wire.LocalStarting {
 			t.Errorf("%s: got %+v, want it to be ready only for %q", name, state, c.want)
 		}
-		if advice := fmt.Sprint("connections on ", open.Num()); c.want == "*" && !strings.Contains(state.Warnings[0], advice) {
-			t.Errorf("%s: warnings = %q, want the first to contain %q", name, state.Warnings, advice)
+		if advice := fmt.Sprint("connections on ", open.Num()); c.want == "*" && !strings.Contains(state.DriverWarnings[0], advice) {
+			t.Errorf("%s: warnings = %q, want the first to contain %q", name, state.DriverWarnings, advice)
 		}
 	}
 }

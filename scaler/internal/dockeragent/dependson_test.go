@@ -52,7 +52,7 @@ func TestPrivateWorkerSleepsWithReachableMemberOfItsWakeGroup(t *testing.T) {
 		app.Config.Labels[function.AnnotationWakeGroup] = c.group
 		d := newInertDriver(t)
 		observe(d, worker, app)
-		if reason := d.publishedState.Workload("worker").NoScaleDown; (reason == "") != c.maySleep {
+		if reason := d.publishedState.Workload("worker").NoScaleDownReason; (reason == "") != c.maySleep {
 			t.Errorf("with app on network %s in group %s: NoScaleDown of worker = %q, want it empty: %t",
 				c.network, c.group, reason, c.maySleep)
 		}

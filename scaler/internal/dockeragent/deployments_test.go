@@ -54,7 +54,7 @@ func TestNewContainerIsLeftToCompose(t *testing.T) {
 		const advice = "migrate has not run; run in the project wiki: docker compose up -d web"
 		hasWarning := func() bool {
 			synctest.Wait()
-			return strings.Contains(strings.Join(p.publishedState.Workload("web").Warnings, "\n"), "docker compose up")
+			return strings.Contains(strings.Join(p.publishedState.Workload("web").DriverWarnings, "\n"), "docker compose up")
 		}
 		p.create("migrate", "")
 		p.create("web", "migrate"+awaitsCompletion)
@@ -204,7 +204,7 @@ func TestFailedOneShotKeepsNewContainerStopped(t *testing.T) {
 		deploy(p)
 		p.start("migrate", "")
 		p.exit("migrate", 1)
-		warnings := p.publishedState.Workload("web").Warnings
+		warnings := p.publishedState.Workload("web").DriverWarnings
 		if !slices.ContainsFunc(warnings, func(w string) bool { return strings.HasSuffix(w, advice) }) {
 			p.t.Errorf("warnings while it sleeps = %q, want %q", warnings, advice)
 		}
@@ -346,11 +346,11 @@ func TestFunctionStaysReachableDuringReplacement(t *testing.T) {
 	observe(d, old)
 	old.Name = "/0123456789ab_wiki-app"
 	observe(d, old, next)
-	if got := d.publishedState.Workload("app").Unreachable; got != "" {
+	if got := d.publishedState.Workload("app").UnreachableReason; got != "" {
 		t.Errorf("during the replacement, Unreachable = %q, want none", got)
 	}
 	observeRemoval(d, old)
-	if got := d.publishedState.Workload("app").Unreachable; got != unreachableOnNetworks {
+	if got := d.publishedState.Workload("app").UnreachableReason; got != unreachableOnNetworks {
 		t.Errorf("after the replacement, Unreachable = %q, want %q", got, unreachableOnNetworks)
 	}
 }

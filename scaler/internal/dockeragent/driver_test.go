@@ -128,10 +128,10 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	recorder.WaitForWorkload(t, "web", "to be awake after an operator's wake", func(w orchestrator.Workload) bool {
 		return !w.StoppedByUser && hasReadyReplicas(1)(w)
 	})
-	firstInstance := recorder.Get(t, "web").Replicas[0].IncarnationID
+	firstInstance := recorder.Get(t, "web").Replicas[0].Instance
 	must[client.ContainerRestartResult](t)(docker.ContainerRestart(t.Context(), id, client.ContainerRestartOptions{}))
 	recorder.WaitForWorkload(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool {
-		return hasReadyReplicas(1)(w) && w.Replicas[0].IncarnationID != firstInstance
+		return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != firstInstance
 	})
 	must[client.ContainerPauseResult](t)(docker.ContainerPause(t.Context(), id, client.ContainerPauseOptions{}))
 	recorder.WaitForWorkload(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool {
@@ -173,7 +173,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 		func(w orchestrator.Workload) bool {
 			return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
 				return slices.ContainsFunc(oldReplicas, func(old orchestrator.Replica) bool {
-					return old.IncarnationID == r.IncarnationID
+					return old.Instance == r.Instance
 				})
 			})
 		})
@@ -230,8 +230,8 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 		env.engine.API().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))
 	w := recorder.WaitForWorkload(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
 		return w.DesiredReplicas == 1 && len(w.Replicas) == 1 &&
-			strings.Contains(w.Replicas[0].NotReadyReason, "exited with code 1") &&
-			strings.Contains(w.Replicas[0].NotReadyReason, "crash 2")
+			strings.Contains(w.Replicas[0].Detail, "exited with code 1") &&
+			strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
 	if w.Replicas[0].Phase != orchestrator.Pending {
 		t.Errorf("crashing replica = %+v, want phase %v", w.Replicas[0], orchestrator.Pending)
@@ -442,7 +442,7 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 		return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Phase == orchestrator.Ready })
 	})
 	if w.DesiredReplicas != 1 || !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-		return r.Unschedulable && strings.Contains(r.NotReadyReason, `SlimFaas/CloneSharedVolumes: "true"`)
+		return r.Unschedulable && strings.Contains(r.Detail, `SlimFaas/CloneSharedVolumes: "true"`)
 	}) {
 		t.Errorf("shared = %+v, want 1 desired replica, and an unschedulable one that advises CloneSharedVolumes", w)
 	}
@@ -473,7 +473,7 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 		startedAt := time.Now()
 		recorder.WaitForWorkload(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
 			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-				return strings.Contains(r.NotReadyReason, wantDetail)
+				return strings.Contains(r.Detail, wantDetail)
 			})
 		})
 		t.Logf("%s: reported after %v", name, time.Since(startedAt))

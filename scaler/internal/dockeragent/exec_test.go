@@ -141,11 +141,11 @@ func TestExecSyncKeepsOnlyRunningCommands(t *testing.T) {
 				Attributes: map[string]string{"execID": "command"},
 			},
 		})
-		if d.publishedState.Workload("shop").Busy == "" {
+		if d.publishedState.Workload("shop").BusyReason == "" {
 			t.Errorf("%s: shop is not busy after the start of a command", name)
 		}
 		d.syncExecs(t.Context())
-		if got := d.publishedState.Workload("shop").Busy != ""; got != c.want {
+		if got := d.publishedState.Workload("shop").BusyReason != ""; got != c.want {
 			t.Errorf("%s: busy after the sync = %t, want %t", name, got, c.want)
 		}
 	}

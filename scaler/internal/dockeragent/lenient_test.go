@@ -41,8 +41,8 @@ func TestPortRangesAndGatewaysWithPrefixAreRead(t *testing.T) {
 	mustSync(t, d)
 	state := d.publishedState.Workload("ftp")
 	const want = "it exposes the ports 80, 21000-21010, and calls go to 21010"
-	if len(state.Problems) > 0 || !strings.Contains(fmt.Sprint(state.Warnings), want) {
-		t.Errorf("ftp has the problems %q and warnings %q, want only %q", state.Problems, state.Warnings, want)
+	if len(state.SetupErrors) > 0 || !strings.Contains(fmt.Sprint(state.DriverWarnings), want) {
+		t.Errorf("ftp has the problems %q and warnings %q, want only %q", state.SetupErrors, state.DriverWarnings, want)
 	}
 	if got := d.inventory.workloadByContainer["ftp"].containers["ftp"].inspected.HostConfig.Memory; got != 1<<53+1 {
 		t.Errorf("Memory = %d, want %d", got, 1<<53+1)
@@ -69,7 +69,7 @@ func TestUninspectableContainerHarmsNoOther(t *testing.T) {
 	}
 	mustSync(t, d)
 	for name, wantsProblem := range map[string]bool{"good": false, "garbled": true, "damaged": true} {
-		expect("at first", name, d.publishedState.Workload(name).Problems, wantsProblem)
+		expect("at first", name, d.publishedState.Workload(name).SetupErrors, wantsProblem)
 	}
 
 	odd.Edit(func() {
@@ -77,13 +77,13 @@ func TestUninspectableContainerHarmsNoOther(t *testing.T) {
 		odd.Containers["good"] = enginetest.Container{Label: label.Function, InspectFails: true}
 	})
 	mustSync(t, d)
-	expect("after its repair", "damaged", d.publishedState.Workload("damaged").Problems, false)
-	expect("as a known function", "good", d.publishedState.Workload("good").Problems, false)
-	expect("as a known function", "good", d.publishedState.Workload("good").Warnings, true)
+	expect("after its repair", "damaged", d.publishedState.Workload("damaged").SetupErrors, false)
+	expect("as a known function", "good", d.publishedState.Workload("good").SetupErrors, false)
+	expect("as a known function", "good", d.publishedState.Workload("good").DriverWarnings, true)
 
 	odd.Edit(func() { odd.IsDown = true })
 	d.refreshContainer(t.Context(), "damaged", false, nil)
-	if state := d.publishedState.Workload("damaged"); state.Name == "" || len(state.Problems)+len(state.Warnings) > 0 {
+	if state := d.publishedState.Workload("damaged"); state.Name == "" || len(state.SetupErrors)+len(state.DriverWarnings) > 0 {
 		t.Errorf("during an outage, the function is %+v, want it unchanged", state)
 	}
 }

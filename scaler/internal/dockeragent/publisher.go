@@ -38,11 +38,11 @@ func (p *publisher) publish(w *workload) {
 	previousState, state := p.publishedState.Workload(w.functionName), w.toWire()
 	p.dependencies.resolveDependsOn(w, state.Annotations)
 	p.dependencies.dependOnNetworkOwner(w, state.Annotations)
-	state.Warnings = append(state.Warnings, p.dependencies.dependentWarnings(w)...)
+	state.DriverWarnings = append(state.DriverWarnings, p.dependencies.dependentWarnings(w)...)
 	if w.holdWarning != "" {
-		state.Warnings = append(state.Warnings, w.holdWarning)
+		state.DriverWarnings = append(state.DriverWarnings, w.holdWarning)
 	}
-	state.Warnings = append(state.Warnings, p.inventory.inspectWarnings(w)...)
+	state.DriverWarnings = append(state.DriverWarnings, p.inventory.inspectWarnings(w)...)
 	state.ReadyFor = p.dependencies.readyFor(w)
 	state.FailedFor = p.dependencies.failedFor(w)
 	state.RememberedDependsOn = p.dependencies.graph().rememberedDependencies(w.functionName)
@@ -53,7 +53,7 @@ func (p *publisher) publish(w *workload) {
 		state.ClaimedName = w.name
 	}
 	p.naming.recordSleep(w, &state)
-	state.Busy = p.busyReason(w, time.Now())
+	state.BusyReason = p.busyReason(w, time.Now())
 	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
 	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, p.inventory.sidecarReason(w))
 	state.HeldByDeployment = w.holdWarning
@@ -74,13 +74,13 @@ func (p *publisher) logChanges(w *workload, previousState, state *wire.LocalWork
 			p.log.Warn("replica is not running", "fn", w.functionName, "replica", r.Name, "detail", r.Detail)
 		}
 	}
-	if diagnostics := strings.Join(slices.Concat(state.Problems, state.Warnings),
+	if diagnostics := strings.Join(slices.Concat(state.SetupErrors, state.DriverWarnings),
 		"\n"); diagnostics != w.loggedDiagnostics {
 		w.loggedDiagnostics = diagnostics
-		for _, problem := range state.Problems {
+		for _, problem := range state.SetupErrors {
 			p.log.Error("function is misconfigured and will not be scaled", "fn", w.functionName, "problem", problem)
 		}
-		for _, warning := range state.Warnings {
+		for _, warning := range state.DriverWarnings {
 			p.log.Warn("function configuration warning", "fn", w.functionName, "warning", warning)
 		}
 	}

@@ -61,15 +61,15 @@ func (p *publisher) describeReachability(w *workload, state *wire.LocalWorkload)
 	if primary == nil {
 		return
 	}
-	state.SharesAddress = primary.borrowsNetwork()
-	state.Unreachable = primary.unreachable
+	state.SharesHostAddress = primary.borrowsNetwork()
+	state.UnreachableReason = primary.unreachable
 	if !primary.hasProcess() && p.inventory.isBeingReplaced(w) &&
-		p.publishedState.Workload(w.functionName).Unreachable == "" {
-		state.Unreachable = "" // the tool connects the new container a moment later, so calls must keep waiting
+		p.publishedState.Workload(w.functionName).UnreachableReason == "" {
+		state.UnreachableReason = "" // the tool connects the new container a moment later, so calls must keep waiting
 	}
-	state.NoScaleDown = p.dependencies.noScaleDownReason(w)
+	state.NoScaleDownReason = p.dependencies.noScaleDownReason(w)
 	if advice := p.reachabilityAdvice(w, primary); advice != "" {
-		state.Warnings = append(state.Warnings, advice)
+		state.DriverWarnings = append(state.DriverWarnings, advice)
 	}
 }
 

@@ -60,14 +60,14 @@ func TestUnreachableFunctionSleepsOnlyIfFunctionsAreItsClients(t *testing.T) {
 			d.updateContainer(c.ID, info, true)
 		}
 		db := d.publishedState.Workload("db")
-		if db.Unreachable == "" {
+		if db.UnreachableReason == "" {
 			t.Errorf("case %q: Unreachable of db is empty, want a reason", want)
 		}
 		if got := db.Replicas[0].State; got != wire.LocalReady {
 			t.Errorf("case %q: state of db's replica = %v, want %v", want, got, wire.LocalReady)
 		}
-		if !strings.Contains(db.NoScaleDown, want) {
-			t.Errorf("NoScaleDown of db = %q, want it to contain %q", db.NoScaleDown, want)
+		if !strings.Contains(db.NoScaleDownReason, want) {
+			t.Errorf("NoScaleDown of db = %q, want it to contain %q", db.NoScaleDownReason, want)
 		}
 		_, err := d.Scale(wire.LocalScale{Function: "db", Epoch: 1})
 		if isRefused := errors.Is(err, agentapi.ErrInvalid); isRefused != (want != "") {

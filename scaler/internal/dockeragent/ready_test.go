@@ -51,7 +51,7 @@ func TestHealthCommandIsTriedBeforeItsURLAtEveryWake(t *testing.T) {
 		d.mu.Unlock()
 		d.wg.Wait()
 		replicas := d.publishedState.Workload("app").Replicas
-		isReady := len(replicas) == 1 && replicas[0].State == wire.LocalReady && replicas[0].Health == nil
+		isReady := len(replicas) == 1 && replicas[0].State == wire.LocalReady && replicas[0].ReadinessProbe == nil
 		if isReady != step.wantReady || execs.Load() != step.wantChecks || requests.Load() < step.wantChecks {
 			t.Errorf("step %d: %d commands, %d requests, %+v", i, execs.Load(), requests.Load(), replicas)
 		}

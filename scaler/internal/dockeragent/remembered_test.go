@@ -106,7 +106,7 @@ func TestRememberedEntryOfOtherServiceKeepsPrivateDatabaseAwake(t *testing.T) {
 	d := newInertDriver(t)
 	observe(d, containerOnNetwork("wiki", "db", "own"), old, next)
 	observeRemoval(d, old)
-	if reason := d.publishedState.Workload("db").NoScaleDown; !strings.Contains(reason, "running service app") {
+	if reason := d.publishedState.Workload("db").NoScaleDownReason; !strings.Contains(reason, "running service app") {
 		t.Errorf("the reason is %q", reason)
 	}
 }

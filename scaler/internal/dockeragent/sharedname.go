@@ -27,7 +27,7 @@ func (w *workload) closeIfAccessRulesConflict(primary *containerInfo, state *wir
 		}
 	}
 	if untrustedService != "" && primary.spec.DefaultTrust != function.Untrusted {
-		state.Warnings = append(slices.Clone(state.Warnings), "it is untrusted, because the untrusted service "+
+		state.DriverWarnings = append(slices.Clone(state.DriverWarnings), "it is untrusted, because the untrusted service "+
 			untrustedService+" has the same function name as "+primary.compose.Service+"; "+
 			"give each its own label app, or remove the unused one's container")
 	}
@@ -41,7 +41,7 @@ func (w *workload) closeIfAccessRulesConflict(primary *containerInfo, state *wir
 	if slices.ContainsFunc(primary.spec.Listen, func(port function.ListenPort) bool { return port.TCP }) {
 		state.Annotations[function.AnnotationTCPAllowFrom] = "internal"
 	}
-	state.Warnings = append(slices.Clone(state.Warnings), "it is private, because the service "+service+
+	state.DriverWarnings = append(slices.Clone(state.DriverWarnings), "it is private, because the service "+service+
 		" has the same function name as "+primary.compose.Service+" but other access rules; "+
 		"give each its own label app or the same rules, or remove the unused one's container")
 }

@@ -73,7 +73,7 @@ func TestUntrustedServiceGainsNoTrustByItsName(t *testing.T) {
 	if got := d.publishedState.Workload("app").Annotations[function.AnnotationDefaultTrust]; got != "Untrusted" {
 		t.Errorf("DefaultTrust = %q, want Untrusted", got)
 	}
-	if got := strings.Join(d.publishedState.Workload("app").Warnings, "; "); !strings.Contains(got, "service plugin") {
+	if got := strings.Join(d.publishedState.Workload("app").DriverWarnings, "; "); !strings.Contains(got, "service plugin") {
 		t.Errorf("Warnings = %q, want one that names the service plugin", got)
 	}
 	observeRemoval(d, older)

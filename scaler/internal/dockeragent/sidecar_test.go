@@ -42,7 +42,7 @@ func TestSidecarKeepsFunctionAwakeIfStopWouldBreakIt(t *testing.T) {
 		if got := d.publishedState.Workload("app").NeededByDeployment; (got != "") != c.wantNeed {
 			t.Errorf("%s: need = %q, want a reason: %t", name, got, c.wantNeed)
 		}
-		if got := d.publishedState.Workload("app").Busy; got != "" {
+		if got := d.publishedState.Workload("app").BusyReason; got != "" {
 			t.Errorf("%s: Busy = %q, want no work for an exclusive group to wait for", name, got)
 		}
 		d.applyInspection(p.sidecar.ID, nil, false, nil)
@@ -72,7 +72,7 @@ func TestSidecarGetsNoWarningAboutItsDependency(t *testing.T) {
 		d := newInertDriver(t)
 		observe(d, app)
 		d.applyInspection(client.ID, newContainerInfo(client, nil, nil), false, nil)
-		got := d.publishedState.Workload("app").Warnings
+		got := d.publishedState.Workload("app").DriverWarnings
 		if slices.Contains(got, function.DependentServiceWarning("client")) != c.want {
 			t.Errorf("Warnings with %s and %s = %q, want one about client: %t", c.mode, c.sleepMode, got, c.want)
 		}

@@ -15,11 +15,11 @@ func (w *workload) toWire() wire.LocalWorkload {
 	state := wire.LocalWorkload{
 		Name:             w.functionName,
 		Annotations:      w.annotations(),
-		Wanted:           w.planner.DesiredReplicas(),
+		DesiredReplicas:  w.planner.DesiredReplicas(),
 		Replicas:         []wire.LocalReplica{},
 		StoppedByUser:    w.planner.StoppedByUser(),
-		Finished:         w.planner.HasFinished(),
-		Problems:         w.problems(),
+		RanToCompletion:  w.planner.HasFinished(),
+		SetupErrors:      w.problems(),
 		StartsWhenCalled: w.planner.StartsWhenCalled(),
 		RegularlyKilled:  w.planner.RegularlyKilled(),
 	}
@@ -33,7 +33,7 @@ func (w *workload) toWire() wire.LocalWorkload {
 		if w.lacksPath() && !primary.missing.IsProjectDir {
 			state.MissingPath = primary.missing.Path
 		}
-		state.Warnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
+		state.DriverWarnings = append(primary.portChoiceWarnings(w.otherOpenPorts), primary.warnings...)
 		w.closeIfAccessRulesConflict(primary, &state)
 	}
 	if w.planner.HasFrozenReplica() {
@@ -61,10 +61,10 @@ func (w *workload) orphansToWire() wire.LocalWorkload {
 
 func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	published := wire.LocalReplica{
-		Name:     r.Name,
-		Instance: r.Name,
-		State:    wire.LocalBackoff,           // not running; replaced below if it is
-		Unplaced: r.Phase == plan.Uncreatable, // the replica cannot be created
+		Name:          r.Name,
+		Instance:      r.Name,
+		State:         wire.LocalBackoff, // not running; replaced below if it is
+		Unschedulable: r.Phase == plan.Uncreatable,
 	}
 	published.SetCondition(r.Condition)
 	info := w.containers[r.ID]
@@ -80,7 +80,7 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 	}
 	published.Host = info.address
 	published.Port = info.port
-	published.Health = info.checks.Probe
+	published.ReadinessProbe = info.checks.Probe
 	published.Addresses = strings.Join(info.addresses, " ")
 	switch r.Phase {
 	case plan.Up:

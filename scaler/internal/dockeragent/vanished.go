@@ -20,7 +20,7 @@ const vanishedRetention = 24 * time.Hour
 // recordSleep remembers how to bring w back if it is asleep. The caller holds Driver.mu.
 func (n *naming) recordSleep(w *workload, state *wire.LocalWorkload) {
 	remedy := ""
-	isAsleep := state.Wanted == 0 && !state.StoppedByUser && !state.Finished
+	isAsleep := state.DesiredReplicas == 0 && !state.StoppedByUser && !state.RanToCompletion
 	if primary := w.primaryContainer(); primary != nil && isAsleep && !w.lacksProjectDir() {
 		remedy = primary.recreateRemedy()
 	}

@@ -120,10 +120,10 @@ type Report struct {
 
 // Input holds the inputs of one step.
 type Input struct {
-	Now               time.Time
-	TargetReplicas    int // how many replicas were decided
-	RequestedReplicas int // how many the orchestrator was asked for
-	Replicas          []Replica
+	Now             time.Time
+	TargetReplicas  int // how many replicas were decided
+	DesiredReplicas int // how many the orchestrator was asked for
+	Replicas        []Replica
 	// StopsByOrdinal is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
 	StopsByOrdinal bool
 	// StopsUnreadyFirst is true if the orchestrator stops unready replicas before the victims, as for a Deployment.
@@ -180,7 +180,7 @@ const (
 // Step advances a drain. It returns the new state (nil if there is no drain or it was cancelled), the next
 // action, and a description of what the drain is waiting for.
 func Step(d *Drain, in Input) (*Drain, Action, string) {
-	if in.TargetReplicas >= in.RequestedReplicas {
+	if in.TargetReplicas >= in.DesiredReplicas {
 		return nil, Wait, ""
 	}
 	if d == nil && in.ScaleDownBlocker != "" && !in.BeginsWhileBlocked {
@@ -208,7 +208,7 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 		return next, Wait, in.ScaleDownBlocker
 	case !edgeListIsFresh && len(next.Stoppable) == 0:
 		return next, RereadEdgeList, "an updated list of edges"
-	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
+	case next.RemainingReplicas < in.DesiredReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
 		if blocker := next.wrongReplicaBlocker(in); blocker != "" {
 			return next, Wait, blocker
 		}

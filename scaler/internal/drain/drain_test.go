@@ -25,10 +25,10 @@ func newScript(t *testing.T, replicaCount int) *script {
 	t.Helper()
 	s := &script{t: t, now: time.Unix(1000, 0), reports: map[string]drain.Report{}}
 	s.in = drain.Input{
-		RequestedReplicas: replicaCount,
-		LiveEdges:         []string{"edge-0", "edge-1"},
-		CallTimeout:       2 * time.Minute,
-		Limits:            drain.LimitsFor(drain.Sleep, drain.Timeouts{Idle: 30 * time.Second, IdleIsExplicit: true}),
+		DesiredReplicas: replicaCount,
+		LiveEdges:       []string{"edge-0", "edge-1"},
+		CallTimeout:     2 * time.Minute,
+		Limits:          drain.LimitsFor(drain.Sleep, drain.Timeouts{Idle: 30 * time.Second, IdleIsExplicit: true}),
 	}
 	for i := range replicaCount {
 		s.in.Replicas = append(s.in.Replicas, drain.Replica{Victim: victim(i), Routable: true})
@@ -211,7 +211,7 @@ func (s *script) expectStopped(wantRemaining int, victims ...drain.Victim) *scri
 	if !slices.Equal(s.drain.Stoppable, victims) {
 		s.t.Fatalf("Stoppable = %v, want %v", s.drain.Stoppable, victims)
 	}
-	s.in.RequestedReplicas = wantRemaining
+	s.in.DesiredReplicas = wantRemaining
 	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool {
 		return slices.Contains(victims, r.Victim)
 	})

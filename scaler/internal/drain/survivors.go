@@ -8,7 +8,7 @@ func (d *Drain) wrongReplicaBlocker(in Input) string {
 	for _, r := range in.Replicas {
 		switch {
 		case !r.MayBeWorking || slices.Contains(d.Stoppable, r.Victim):
-		case in.StopsByOrdinal && len(in.Replicas) < in.RequestedReplicas:
+		case in.StopsByOrdinal && len(in.Replicas) < in.DesiredReplicas:
 			// A missing ordinal counts as a replica, so the scale-down would reach further than the victims.
 			return "the missing replicas to start, or " + r.Name + " to pass its idle check"
 		case in.StopsUnreadyFirst && !r.IsReady:

@@ -103,14 +103,14 @@ func (c Checker) measureCPU(ctx context.Context, name string, replica *orchestra
 	if c.CPU == nil {
 		return 0, errors.ErrUnsupported
 	}
-	before, err := c.CPU.CPUTime(ctx, name, replica.IncarnationID)
+	before, err := c.CPU.CPUTime(ctx, name, replica.Instance)
 	if err != nil {
 		return 0, err
 	}
 	if !notify.Sleep(ctx, cpuWindow) {
 		return 0, ctx.Err()
 	}
-	after, err := c.CPU.CPUTime(ctx, name, replica.IncarnationID)
+	after, err := c.CPU.CPUTime(ctx, name, replica.Instance)
 	if err != nil {
 		return 0, err
 	}

@@ -99,7 +99,7 @@ func TestConfigurationIncludesNamespaceTrust(t *testing.T) {
 		if err := term.sendConfigurations(t.Context(), 1, nil); err != nil {
 			t.Fatal(err)
 		}
-		if queue.lastConfigure.GetNamespacesApart() == trust {
+		if queue.lastConfigure.GetIsolatesNamespaces() == trust {
 			t.Errorf("with trust=%v the queue received %v", trust, queue.lastConfigure)
 		}
 	}

@@ -57,8 +57,8 @@ func (c *Controller) HasStoredWork(ctx context.Context, names ...string) (bool, 
 				return true, nil
 			}
 			// The requests of these runs may have left no space for other runs.
-			if !slices.ContainsFunc(request.GetRead(), func(id []byte) bool { return slices.Equal(id, run.GetId()) }) {
-				request.Read = append(request.Read, run.GetId())
+			if !slices.ContainsFunc(request.GetCachedRuns(), func(id []byte) bool { return slices.Equal(id, run.GetId()) }) {
+				request.CachedRuns = append(request.CachedRuns, run.GetId())
 				mayHaveMore = true
 			}
 		}
@@ -66,7 +66,7 @@ func (c *Controller) HasStoredWork(ctx context.Context, names ...string) (bool, 
 			if slices.Contains(names, schedule.GetJob()) {
 				return true, nil
 			}
-			request.SchedulesAfter = schedule.GetPlace()
+			request.SchedulesAfter = schedule.GetPosition()
 		}
 		if !mayHaveMore {
 			return false, nil

@@ -289,17 +289,14 @@ func (t *leaderTerm) workRequest(input PlanInput) *wire.JobWorkRequest {
 		// NumberParallelJob is at most job.MaxParallelRuns, so the sum fits in a uint32.
 		request.Queued = max(request.GetQueued(), uint32(configuration.NumberParallelJob+queuedRunsReadAhead))
 	}
-	// request.Also lists the runs that the orchestrator has, so that the queue returns their records even if
-	// they have ended.
+	// The queue returns the records of these runs even if they have ended.
 	for _, run := range input.ObservedRuns {
 		if id, err := uuid.Parse(run.ID); err == nil {
-			request.Also = append(request.Also, id[:])
+			request.ExistingRuns = append(request.ExistingRuns, id[:])
 		}
 	}
-	// request.Read lists the runs whose specifications are cached here, so that the queue need not send them
-	// again.
 	for id := range t.runSpecs {
-		request.Read = append(request.Read, id[:])
+		request.CachedRuns = append(request.CachedRuns, id[:])
 	}
 	return request
 }
@@ -333,7 +330,7 @@ func (t *leaderTerm) reportUnavailable(ctx context.Context, epoch uint64) error 
 	if reason == "" || reason == t.sentUnavailableReason {
 		return nil
 	}
-	configure := &wire.JobConfigure{Epoch: epoch, Unavailable: reason, NamespacesApart: !t.NamespacesTrustEachOther}
+	configure := &wire.JobConfigure{Epoch: epoch, Unavailable: reason, IsolatesNamespaces: !t.NamespacesTrustEachOther}
 	if _, err := t.applyChanges(ctx,
 		&wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
 		return fmt.Errorf("report jobs as unavailable: %w", err)
@@ -346,10 +343,10 @@ func (t *leaderTerm) reportUnavailable(ctx context.Context, epoch uint64) error 
 // sendConfigurations sends the configurations of all jobs to the queue.
 func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
 	configure := &wire.JobConfigure{
-		Epoch:           epoch,
-		Unavailable:     t.UnavailableReason,
-		NamespacesApart: !t.NamespacesTrustEachOther,
-		Namespaces:      t.jobScope(),
+		Epoch:              epoch,
+		Unavailable:        t.UnavailableReason,
+		IsolatesNamespaces: !t.NamespacesTrustEachOther,
+		Namespaces:         t.jobScope(),
 	}
 	if scope := configure.GetNamespaces(); scope != nil {
 		t.binding = extendBinding(t.binding, jobs, scope.GetOwn())

@@ -30,8 +30,7 @@ func (t *leaderTerm) loadSchedules(work *wire.JobWorkResponse, now time.Time) (r
 		return true
 	}
 	for _, stored := range work.GetSchedules() {
-		// Place is the schedule's position in the queue's list, after which the next read continues.
-		t.scheduleCursor = stored.GetPlace()
+		t.scheduleCursor = stored.GetPosition()
 		var schedule job.Schedule
 		err := json.Unmarshal(stored.GetSchedule(), &schedule)
 		if err == nil && len(stored.GetId()) == len(uuid.UUID{}) {

@@ -41,7 +41,7 @@ func (q *fakeQueue) addSchedule(schedule string) {
 		Id:         []byte{15: byte(n)},
 		Job:        "j",
 		Schedule:   text,
-		Place:      uint64(n),
+		Position:   uint64(n),
 		LastUnixMs: time.Now().UnixMilli(),
 	})
 }
@@ -52,12 +52,12 @@ func (q *fakeQueue) ListJobWork(_ context.Context, r *wire.JobWorkRequest) (*wir
 	q.readCount++
 	response := &wire.JobWorkResponse{ScheduleCount: uint64(len(q.schedules))}
 	for _, schedule := range q.schedules {
-		if schedule.GetPlace() > r.GetSchedulesAfter() {
+		if schedule.GetPosition() > r.GetSchedulesAfter() {
 			response.Schedules = append(response.Schedules, &wire.JobSchedule{
 				Id:         schedule.GetId(),
 				Job:        schedule.GetJob(),
 				Schedule:   schedule.GetSchedule(),
-				Place:      schedule.GetPlace(),
+				Position:   schedule.GetPosition(),
 				LastUnixMs: schedule.GetLastUnixMs(),
 			})
 		}
@@ -90,7 +90,7 @@ func (q *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (re
 			default:
 				schedule.LastUnixMs = fire.GetInstantUnixMs()
 				q.fired = append(q.fired, fmt.Sprintf("%d of %s at %s",
-					schedule.GetPlace(), time.UnixMilli(schedule.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format(
+					schedule.GetPosition(), time.UnixMilli(schedule.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format(
 						"15:04:05")))
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // Orchestrator runs functions. Its methods are safe for concurrent use.
@@ -45,7 +46,7 @@ type Diagnoser interface {
 	ExplainMissingFunction(name string) string
 }
 
-// UserStopKeeper is an Orchestrator that sets Workload.KeptStoppedSince.
+// UserStopKeeper is an Orchestrator that sets Workload.KeptStoppedUnixMs.
 type UserStopKeeper interface {
 	// EndUserStop lets Wake and Scale start a function that its user stopped before an operator woke it at wokenAt.
 	EndUserStop(ctx context.Context, function string, wokenAt time.Time) error
@@ -80,18 +81,19 @@ const AnnotationFrozen = "slimfaas.io/frozen"
 
 // Workload is one function as the orchestrator runs it. It is immutable once it has been passed to a Sink.
 type Workload struct {
-	Key               string // unique among all workloads; equal to Name if the driver's names are unique
-	Name              string
-	ObjectName        string // its name within its Kubernetes namespace; empty on other platforms
-	Namespace         string
-	Kind              string // Deployment or StatefulSet, as /status-function shows it
-	Annotations       map[string]string
-	CreatedAt         time.Time // creation time of the object; zero if unknown
-	DesiredReplicas   int       // desired replica count
-	Revision          Revision
-	TemplateHash      string // changes with the pod template; empty if the driver has none
-	ExternallyManaged bool   // never scaled, because something else owns its replica count
-	ManagedBy         string // describes that owner; empty if the function is redirected to a developer's debugUrl
+	wire.WorkloadState
+
+	Key             string // unique among all workloads; equal to Name if the driver's names are unique
+	Name            string
+	ObjectName      string // its name within its Kubernetes namespace; empty on other platforms
+	Namespace       string
+	Kind            string // Deployment or StatefulSet, as /status-function shows it
+	Annotations     map[string]string
+	CreatedAt       time.Time // creation time of the object; zero if unknown
+	DesiredReplicas int
+	Revision        Revision
+	TemplateHash    string // changes with the pod template; empty if the driver has none
+	ManagedBy       string // who scales it if it is ExternallyManaged; empty for a developer's debugUrl
 	// ConfigID changes with what an agent's replicas run. Unlike TemplateHash, it never wakes the function.
 	ConfigID string
 	// StopsUnreadyFirst is true if a scale-down removes unready replicas before the victims that the request names.
@@ -103,84 +105,29 @@ type Workload struct {
 	AutoscalerMinReplicas int
 	// CompetesWithKEDA means that SlimFaas has been told to scale a workload that KEDA scales too.
 	CompetesWithKEDA bool
-	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
-	// driver refuses such requests.
-	NoScaleDownReason string
 	// StayAwakeReason says why the idle timeout does not apply, or is empty. Other scale-downs are not affected.
 	StayAwakeReason string
 	// HasOnlyOldReady means that a rollout is unfinished, and that no replica of the new version is ready.
 	HasOnlyOldReady bool
 	// WaitsForOldReplicas means that the workload cannot be scaled up from zero while it has a BlockingReplica.
 	WaitsForOldReplicas bool
-	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
-	// or its user starts it.
-	StoppedByUser bool
-	// KeptStoppedSince is the time of such a stop if no call or wake ends it, and otherwise zero. See UserStopKeeper.
-	KeptStoppedSince time.Time
-	// RegularlyKilled names a container that had to be killed at the end of its last grace periods, or is empty.
-	RegularlyKilled string
-	// RanToCompletion means that the workload ran to completion. It counts as ready for its dependents and is never
-	// started.
-	RanToCompletion bool
-	// StartsWhenCalled means that its own calls and wakes start it although it RanToCompletion.
-	StartsWhenCalled bool
-	// ReadyFor names the dependents that need not wait for it although it is not ready. "*" stands for all.
-	ReadyFor []string
-	// FailedFor names the dependents that no longer wait for it because it has failed. A job is "job/NAME".
-	FailedFor []string
-	// RememberedDependsOn lists the dependencies that only a replaced container has named.
-	RememberedDependsOn []string
 	// StartTimeout is how long replicas may take to become ready before the start counts as failed; 0 if
 	// unspecified.
 	StartTimeout time.Duration
-	// SetupErrors explain why the workload cannot run as a function, each with a fix. A workload that has any
-	// is not scaled.
-	SetupErrors []string
-	// UnreachableReason says why edges cannot call the replicas, or is empty. The workload is scaled anyway.
-	UnreachableReason string
-	MissingPath       string // see wire.LocalWorkload
-	// BusyReason describes work that only the driver can see and that keeps the workload awake, or is empty.
-	BusyReason string
-	// DeploymentReason says why a deployment needs the workload to stay awake, or is empty.
-	DeploymentReason string
-	// HoldReason says why an unfinished deployment keeps the workload from starting, or is empty.
-	HoldReason string
 	// HasFrozenReplica means that a process sleeps in a paused container, which Replicas does not list. A request
 	// with ForceStop makes it a terminating replica.
 	HasFrozenReplica bool
-	// NameIsAmbiguous means that a suggested command must qualify its name. See wire.Suggester.
-	NameIsAmbiguous bool
-	// AmbiguousNames are the DNS names that its Compose project shares with another one.
-	AmbiguousNames []AmbiguousName
 	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
 	// refusal is known.
 	ReplicaCreateError string
-	// DriverWarnings are the driver's warnings for users, of one sentence each.
-	DriverWarnings []string
-	// Project is the Compose project, if any.
-	Project string
-	// Alias is a second name by which callers find the function.
-	Alias string
-	// AddedHost is the name in SlimFaas/Host that the user has not written, if any.
-	AddedHost string
-	// ClaimedName is the name that the workload gets if nothing is stored under it; see NameKeeper.
-	ClaimedName string
-	// IgnoredHosts are the host names of the workloads that are ignored because this one has their name.
-	IgnoredHosts []string
-	// RefusedHosts and RefusedPorts say why the orchestrator denies it some entries of SlimFaas/Host and edge ports.
-	RefusedHosts map[string]string
-	RefusedPorts map[int]string
-	// Command is the command line of a local process, without secrets. Images are those of the containers.
-	Command string
-	Images  []string
+	// Images are those of the containers.
+	Images []string
 	// ServicePorts are the ports of the Kubernetes Services that name the function, in a stable order.
 	ServicePorts []ServicePort
 	// IsBypassed means that one of those Services still sends connections past the edges, where nobody counts them.
 	IsBypassed bool
 	// NamespacePods identifies all pods of its namespace. It is nil outside Kubernetes, and if no port admits them.
 	NamespacePods *Identity
-	// SharesHostAddress means that its replicas have their host's address, which is known even while it has none.
-	SharesHostAddress bool
 
 	Replicas []Replica
 }
@@ -196,14 +143,6 @@ func (w *Workload) BlockingReplica(now time.Time) string {
 		}
 	}
 	return ""
-}
-
-// AmbiguousName is a DNS name that several Compose projects use on one network.
-type AmbiguousName struct {
-	Name     string
-	Network  string
-	Projects []string
-	Client   string // a container of these projects that may look it up, if any
 }
 
 // ServicePort is a port of a Kubernetes Service, for which the driver has allocated a port on the edges.
@@ -228,9 +167,9 @@ const (
 
 // Replica is one process, container or pod of a workload.
 type Replica struct {
-	Name          string
-	IncarnationID string // changes when a replica of the same name restarts
-	Host          string // address without port; empty before it is assigned and after termination
+	Name     string
+	Instance string // changes when a replica of the same name restarts
+	Host     string // address without port; empty before it is assigned and after termination
 	// HasSharedAddress means that Host does not identify the replica as a caller, as for a pod on the host
 	// network.
 	HasSharedAddress bool
@@ -238,12 +177,12 @@ type Replica struct {
 	Identity *Identity
 	Ports    []uint32
 	// PortReason describes how Ports[0], which receives the calls, was chosen; empty if there was no choice.
-	PortReason     string
-	Phase          Phase
-	NotReadyReason string // for users; empty if there is none
-	// Failure is NotReadyReason without the announcement of a restart. It is empty if there is no such announcement.
+	PortReason string
+	Phase      Phase
+	Detail     string // why it is not ready, for users; may be empty
+	// Failure is Detail without the announcement of a restart. It is empty if there is no such announcement.
 	Failure string
-	// Cause is the code of NotReadyReason. It may be empty if no specific one applies.
+	// Cause is the code of Detail. It may be empty if no specific one applies.
 	Cause function.Cause
 	// CrashCount is the orchestrator's count of failed runs. It is set only while the replica waits for its restart.
 	CrashCount int

@@ -34,7 +34,7 @@ type Resources struct {
 
 // CPUMeter is implemented by orchestrators that can measure the CPU time of a single replica.
 type CPUMeter interface {
-	// CPUTime reads the CPU time of the function's replica with the given IncarnationID. It is safe for concurrent
+	// CPUTime reads the CPU time of the function's replica with the given Instance. It is safe for concurrent
 	// use. The error wraps errors.ErrUnsupported if this system cannot measure it.
 	CPUTime(ctx context.Context, function, incarnationID string) (CPUTime, error)
 }

@@ -24,7 +24,7 @@ const (
 
 // Queue is what previews need of the queue.
 type Queue interface {
-	Overrides(context.Context) (*wire.FactsResponse, error)
+	Overrides(context.Context) (*wire.CoordinationState, error)
 	ChangePreviews(context.Context, *wire.ChangePreviewsRequest) error
 }
 

@@ -41,8 +41,8 @@ var recordedOverrides = []*wire.Override{{Function: "preview/pr-7/old"}}
 
 func (c *cluster) ListNamespaces(context.Context) (namespaces, error) { return c.listed, c.listErr }
 
-func (c *cluster) Overrides(context.Context) (*wire.FactsResponse, error) {
-	return &wire.FactsResponse{Overrides: recordedOverrides}, nil
+func (c *cluster) Overrides(context.Context) (*wire.CoordinationState, error) {
+	return &wire.CoordinationState{Overrides: recordedOverrides}, nil
 }
 
 func (c *cluster) ChangePreviews(_ context.Context, r *wire.ChangePreviewsRequest) error {

@@ -22,7 +22,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 	replica := func(phase orchestrator.Phase) orchestrator.Replica {
 		return orchestrator.Replica{
 			Name:           "r",
-			IncarnationID:  "1",
+			Instance:       "1",
 			Host:           "10.0.0.1",
 			Ports:          []uint32{80, 81},
 			Phase:          phase,
@@ -152,7 +152,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 }
 
 func newRecord(name string, wanted int32) *wire.FunctionRecord {
-	return &wire.FunctionRecord{Name: name, Wanted: wanted}
+	return &wire.FunctionRecord{Name: name, DesiredReplicas: wanted}
 }
 
 // pull copies everything newer than a version into a table, as a receiver does.

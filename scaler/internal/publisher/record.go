@@ -23,18 +23,16 @@ func BuildRecord(
 ) *wire.FunctionRecord {
 	hasStreamList := len(f.ConfigErrors) == 0 && !f.Spec.StreamsUnknown
 	record := &wire.FunctionRecord{
-		// In the record, Wanted is the requested replica count, and Obstacles says why no replica accepts
-		// calls.
 		Name:                  f.Name,
 		Specification:         function.Encode(f.Spec.ForEdges()),
-		Wanted:                int32(min(requestedReplicas, 1<<20)),
+		DesiredReplicas:       int32(min(requestedReplicas, 1<<20)),
 		Problems:              f.ConfigErrors,
 		Kind:                  f.Kind,
 		Namespace:             f.Namespace,
 		Reason:                reason,
 		Obstacles:             unavailableReasons,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
-		NoScaleDown:           f.NoScaleDownReason,
+		NoScaleDownReason:     f.NoScaleDownReason,
 		Warnings:              f.Warnings,
 		Ports:                 BuildGrants(f.Ports),
 		ListsStreams:          hasStreamList && !f.Spec.HasBroadcasts(),
@@ -43,7 +41,7 @@ func BuildRecord(
 		Alias:                 f.Alias,
 		IgnoredHosts:          f.IgnoredHosts,
 		InPreview:             f.IsInPreview(),
-		Unreachable:           f.WhyUnreachable(),
+		UnreachableReason:     f.WhyUnreachable(),
 		MissingPath:           f.MissingPath,
 		NamespacePods:         BuildIdentity(f.NamespacePods),
 		AssignsPorts:          true,
@@ -99,13 +97,13 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 		Name:          r.Name,
 		Host:          r.Host,
 		Ports:         orderPorts(spec, r.Ports),
-		Detail:        r.NotReadyReason,
-		Instance:      r.IncarnationID,
+		Detail:        r.Detail,
+		Instance:      r.Instance,
 		WasReady:      r.WasReady,
 		SharedAddress: r.HasSharedAddress,
 		Identity:      BuildIdentity(r.Identity),
 	}
-	if r.NotReadyReason != "" { // a detail always has a cause, so that no reader has to interpret its text
+	if r.Detail != "" { // a detail always has a cause, so that no reader has to interpret its text
 		replica.Cause = string(cmp.Or(r.Cause, function.CauseOther))
 		replica.CrashCount = uint32(r.CrashCount)
 	}

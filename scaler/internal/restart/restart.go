@@ -58,11 +58,11 @@ type Replica struct {
 
 // Input is the state of the function at one moment.
 type Input struct {
-	Now               time.Time
-	RequestedReplicas int // how many the orchestrator was asked for
-	Replicas          []Replica
-	Stopping          []drain.Victim // asked to stop; they may still be listed as running
-	StartTimeout      time.Duration  // how long a new replica may take to become ready
+	Now             time.Time
+	DesiredReplicas int // how many the orchestrator was asked for
+	Replicas        []Replica
+	Stopping        []drain.Victim // asked to stop; they may still be listed as running
+	StartTimeout    time.Duration  // how long a new replica may take to become ready
 	// CannotChooseVictims is true if the orchestrator decides which replicas stop.
 	CannotChooseVictims bool
 	// HasOnlyOldReady is true if a rollout is unfinished, and no replica of its version is ready.
@@ -109,7 +109,7 @@ func New(now time.Time, finalReplicas int, oldReplicas []drain.Victim) *Restart 
 // Begin returns a restart of the function's current replicas. If there are none, it only waits for those that may be
 // about to start.
 func Begin(in Input) *Restart {
-	r := New(in.Now, in.RequestedReplicas, nil)
+	r := New(in.Now, in.DesiredReplicas, nil)
 	for _, replica := range in.Replicas {
 		if !replica.IsTerminating && !slices.Contains(in.Stopping, replica.Victim) {
 			r.oldReplicas = append(r.oldReplicas, replica.Victim)
@@ -133,7 +133,7 @@ func Step(previous *Restart, in Input, demand Demand) *Restart {
 	r.updateRolloutWait(in, replicas)
 	r.updateStatus(in, demand, replicas)
 	if r.KeepsAwake {
-		demand = Demand{Replicas: in.RequestedReplicas}
+		demand = Demand{Replicas: in.DesiredReplicas}
 	}
 	r.isSuspended = demand.StopsAll
 	if r.IsActive() {
@@ -222,7 +222,7 @@ func (r *Restart) updateRolloutWait(in Input, replicas classifiedReplicas) {
 
 // updateBatch ends a batch whose replicas have stopped, and begins the next once their replacements are ready.
 func (r *Restart) updateBatch(in Input, demand Demand, replicas classifiedReplicas) {
-	requested := in.RequestedReplicas
+	requested := in.DesiredReplicas
 	r.FinalReplicas = max(r.FinalReplicas, demand.Replicas)
 	if demand.IsIdle {
 		r.FinalReplicas = demand.Replicas

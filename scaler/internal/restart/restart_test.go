@@ -16,7 +16,7 @@ func readyReplica(n int) restart.Replica {
 }
 
 func newInput(replicas int) restart.Input {
-	in := restart.Input{Now: time.Unix(1e9, 0), RequestedReplicas: replicas, StartTimeout: time.Minute}
+	in := restart.Input{Now: time.Unix(1e9, 0), DesiredReplicas: replicas, StartTimeout: time.Minute}
 	for n := range replicas {
 		in.Replicas = append(in.Replicas, readyReplica(n))
 	}
@@ -43,13 +43,13 @@ func TestBatches(t *testing.T) {
 			if r = restart.Step(r, in, restart.Demand{Replicas: c.replicas}); !r.IsActive() {
 				break
 			}
-			in.RequestedReplicas = r.FinalReplicas
+			in.DesiredReplicas = r.FinalReplicas
 			if r.ReplicasAfterBatch >= 0 {
-				in.RequestedReplicas = r.ReplicasAfterBatch
+				in.DesiredReplicas = r.ReplicasAfterBatch
 			}
-			got = append(got, in.RequestedReplicas)
-			in.Replicas = in.Replicas[max(len(in.Replicas)-in.RequestedReplicas, 0):]
-			for ; len(in.Replicas) < in.RequestedReplicas; next++ {
+			got = append(got, in.DesiredReplicas)
+			in.Replicas = in.Replicas[max(len(in.Replicas)-in.DesiredReplicas, 0):]
+			for ; len(in.Replicas) < in.DesiredReplicas; next++ {
 				in.Replicas = append(in.Replicas, readyReplica(next))
 			}
 		}
@@ -80,7 +80,7 @@ func TestReplacementBeforeTheStopIsConfirmedIsNew(t *testing.T) {
 	t.Parallel()
 	oldID, newID := drain.Victim{Name: "f-0", Instance: "1"}, drain.Victim{Name: "f-0", Instance: "2"}
 	input := func(d *drain.Drain, replicas ...restart.Replica) restart.Input {
-		return restart.Input{Now: time.Unix(1, 0), RequestedReplicas: 1, StartTimeout: time.Minute, Drain: d, Replicas: replicas}
+		return restart.Input{Now: time.Unix(1, 0), DesiredReplicas: 1, StartTimeout: time.Minute, Drain: d, Replicas: replicas}
 	}
 	stopping := &drain.Drain{Stoppable: []drain.Victim{oldID}}
 	r := restart.Begin(input(nil, restart.Replica{Victim: oldID, IsReady: true}))

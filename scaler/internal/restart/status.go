@@ -39,15 +39,15 @@ type Status struct {
 // updateStatus records the progress, and the result once there is one.
 func (r *Restart) updateStatus(in Input, demand Demand, replicas classifiedReplicas) {
 	r.KeepsAwake = false
-	if in.RequestedReplicas == 0 && (!r.IsActive() || demand.StopsAll) {
+	if in.DesiredReplicas == 0 && (!r.IsActive() || demand.StopsAll) {
 		r.endAsleep()
 		return
 	}
 	if !r.isReplacing {
-		r.FinalReplicas = min(r.FinalReplicas, in.RequestedReplicas)
+		r.FinalReplicas = min(r.FinalReplicas, in.DesiredReplicas)
 	}
 	r.recordProgress(in, replicas)
-	isRequested := in.RequestedReplicas >= r.FinalReplicas && r.ReplicasAfterBatch == noBatch
+	isRequested := in.DesiredReplicas >= r.FinalReplicas && r.ReplicasAfterBatch == noBatch
 	isStarting := isRequested && (replicas.old+replicas.newReady < r.FinalReplicas || r.AwaitsRollout)
 	r.startingSince = cmp.Or(r.startingSince, in.Now)
 	if !isStarting || replicas.awaitsExit {

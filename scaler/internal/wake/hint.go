@@ -72,7 +72,7 @@ func (s *hintSender) sendDue(now time.Time, workloads *workload.Snapshot) time.D
 			if replica.Phase != orchestrator.Starting && replica.Phase != orchestrator.Ready {
 				continue
 			}
-			key := hintKey{name, replica.Name, replica.IncarnationID, replica.Phase}
+			key := hintKey{name, replica.Name, replica.Instance, replica.Phase}
 			currentKeys[key] = true
 			progress := s.progress[key]
 			if progress == nil {

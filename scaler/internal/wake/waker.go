@@ -407,10 +407,10 @@ func nextToStart(now time.Time, workloads *workload.Snapshot, name string) []str
 			FailedFor:          f.FailedFor,
 			ExternalAutoscaler: f.ExternalAutoscaler,
 			StoppedByUser:      f.StoppedByUser,
-			KeptStoppedSince:   f.KeptStoppedSince,
-			ExitedSuccessfully: f.RanToCompletion,
+			KeptStoppedSince:   f.KeptStoppedSince(),
+			RanToCompletion:    f.RanToCompletion,
 			Paused:             workloads.IsPaused(f),
-			RequestedReplicas:  f.DesiredReplicas,
+			DesiredReplicas:    f.DesiredReplicas,
 			ReadyReplicas:      f.ReadyReplicas(),
 			SchedulingFailure:  f.SchedulingFailure(),
 		})

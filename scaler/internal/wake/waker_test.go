@@ -329,7 +329,7 @@ func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 		fx.orchestrator.AddFunction("hello", nil)
 		fx.orchestrator.EditWorkload("hello", func(f *orchestrator.Workload) {
 			f.Replicas = []orchestrator.Replica{
-				{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, NotReadyReason: "exceeded quota"},
+				{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, Detail: "exceeded quota"},
 			}
 		})
 		synctest.Sleep(time.Millisecond)

@@ -164,15 +164,15 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 			maxMessageBytes = w.GetMaxMessage()
 		}
 		r := orchestrator.Replica{
-			Name:          wire.WorkerName(w.GetId()),
-			IncarnationID: w.GetId(),
-			Phase:         orchestrator.Ready,
-			WasReady:      true,
-			Worker:        &orchestrator.Worker{EdgeAddress: w.GetEdge(), Session: w.GetSession()},
+			Name:     wire.WorkerName(w.GetId()),
+			Instance: w.GetId(),
+			Phase:    orchestrator.Ready,
+			WasReady: true,
+			Worker:   &orchestrator.Worker{EdgeAddress: w.GetEdge(), Session: w.GetSession()},
 		}
 		if w.GetSilent() {
 			r.Phase = orchestrator.NotReady
-			r.NotReadyReason = "the worker does not respond to pings, or its edge is shutting down"
+			r.Detail = "the worker does not respond to pings, or its edge is shutting down"
 		}
 		fn.Replicas = append(fn.Replicas, r)
 	}

@@ -98,7 +98,7 @@ func (f *Function) ExistingReplicas() int {
 func (f *Function) SchedulingFailure() string {
 	for i := range f.Replicas {
 		if f.Replicas[i].Unschedulable {
-			return cmp.Or(f.Replicas[i].NotReadyReason, "it cannot be scheduled")
+			return cmp.Or(f.Replicas[i].Detail, "it cannot be scheduled")
 		}
 	}
 	return ""

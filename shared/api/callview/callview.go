@@ -90,8 +90,7 @@ type Line struct {
 // NewLine converts the queue's description of a call to a Line.
 func NewLine(id callid.ID, c *wire.Call) Line {
 	line := Line{Status: NewStatus(id, c), Size: c.GetSize(), Replica: c.GetReplica(), LastResponse: c.GetLastResponse()}
-	// Beginning holds the first bytes of the encoded request.
-	line.Method, line.Path = ParseRequestPrefix(c.GetBeginning())
+	line.Method, line.Path = ParseRequestPrefix(c.GetRequestPrefix())
 	line.OrderingKey = c.GetOrderingKey()
 	if holder := c.GetBlockedBy(); len(holder) == len(id) {
 		line.BlockedBy = callid.ID(holder).String()

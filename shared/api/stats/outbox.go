@@ -137,7 +137,7 @@ func (o *Outbox) flush(ctx context.Context) {
 			return
 		}
 		o.unackedReport.Entries = nil
-		if receipt.GetBeginAnew() { // BeginAnew: the queue has lost the earlier reports and needs the full state
+		if receipt.GetNeedsFullState() {
 			o.entriesLost.Store(true)
 		}
 	}

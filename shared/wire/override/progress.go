@@ -50,7 +50,7 @@ func ProgressOf(records []*wire.FunctionRecord) Progress {
 				p.Services = append(p.Services, path.Join(record.GetNamespace(), service))
 			}
 		}
-		f := Function{Name: record.GetName(), Wanted: int(record.GetWanted()), Reason: record.GetReason()}
+		f := Function{Name: record.GetName(), Wanted: int(record.GetDesiredReplicas()), Reason: record.GetReason()}
 		hasReadyReplica := false
 		for _, replica := range record.GetReplicas() {
 			hasReadyReplica = hasReadyReplica || replica.GetState() == wire.ReplicaState_REPLICA_STATE_READY

@@ -105,7 +105,7 @@ type QueueServiceClient interface {
 	// GetResult reads the function's response to a call whose caller asked to keep it, linearizably.
 	GetResult(context.Context, *connect.Request[wire.GetResultRequest]) (*connect.Response[wire.GetResultResponse], error)
 	// Facts reads sessions, locks, history and operator overrides, linearizably, from one applied index.
-	Facts(context.Context, *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error)
+	Facts(context.Context, *connect.Request[wire.CoordinationRequest]) (*connect.Response[wire.CoordinationState], error)
 	// Demand reads the full demand of every function from the leader.
 	Demand(context.Context, *connect.Request[wire.DemandRequest]) (*connect.Response[wire.DemandReport], error)
 	// Cluster describes the members as this node sees them. Any node serves it.
@@ -157,7 +157,7 @@ func NewQueueServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(queueServiceMethods.ByName("GetResult")),
 			connect.WithClientOptions(opts...),
 		),
-		facts: connect.NewClient[wire.FactsRequest, wire.FactsResponse](
+		facts: connect.NewClient[wire.CoordinationRequest, wire.CoordinationState](
 			httpClient,
 			baseURL+QueueServiceFactsProcedure,
 			connect.WithSchema(queueServiceMethods.ByName("Facts")),
@@ -191,7 +191,7 @@ type queueServiceClient struct {
 	heartbeat   *connect.Client[wire.HeartbeatRequest, wire.HeartbeatResponse]
 	getCall     *connect.Client[wire.GetCallRequest, wire.GetCallResponse]
 	getResult   *connect.Client[wire.GetResultRequest, wire.GetResultResponse]
-	facts       *connect.Client[wire.FactsRequest, wire.FactsResponse]
+	facts       *connect.Client[wire.CoordinationRequest, wire.CoordinationState]
 	demand      *connect.Client[wire.DemandRequest, wire.DemandReport]
 	cluster     *connect.Client[wire.ClusterRequest, wire.ClusterResponse]
 	readPayload *connect.Client[wire.ReadPayloadRequest, wire.ReadPayloadResponse]
@@ -223,7 +223,7 @@ func (c *queueServiceClient) GetResult(ctx context.Context, req *connect.Request
 }
 
 // Facts calls slimfaas.v1.QueueService.Facts.
-func (c *queueServiceClient) Facts(ctx context.Context, req *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
+func (c *queueServiceClient) Facts(ctx context.Context, req *connect.Request[wire.CoordinationRequest]) (*connect.Response[wire.CoordinationState], error) {
 	return c.facts.CallUnary(ctx, req)
 }
 
@@ -257,7 +257,7 @@ type QueueServiceHandler interface {
 	// GetResult reads the function's response to a call whose caller asked to keep it, linearizably.
 	GetResult(context.Context, *connect.Request[wire.GetResultRequest]) (*connect.Response[wire.GetResultResponse], error)
 	// Facts reads sessions, locks, history and operator overrides, linearizably, from one applied index.
-	Facts(context.Context, *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error)
+	Facts(context.Context, *connect.Request[wire.CoordinationRequest]) (*connect.Response[wire.CoordinationState], error)
 	// Demand reads the full demand of every function from the leader.
 	Demand(context.Context, *connect.Request[wire.DemandRequest]) (*connect.Response[wire.DemandReport], error)
 	// Cluster describes the members as this node sees them. Any node serves it.
@@ -378,7 +378,7 @@ func (UnimplementedQueueServiceHandler) GetResult(context.Context, *connect.Requ
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.GetResult is not implemented"))
 }
 
-func (UnimplementedQueueServiceHandler) Facts(context.Context, *connect.Request[wire.FactsRequest]) (*connect.Response[wire.FactsResponse], error) {
+func (UnimplementedQueueServiceHandler) Facts(context.Context, *connect.Request[wire.CoordinationRequest]) (*connect.Response[wire.CoordinationState], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("slimfaas.v1.QueueService.Facts is not implemented"))
 }
 

@@ -252,8 +252,7 @@ func statusRows(status wire.LocalStatus) [][]string {
 	}
 	for _, w := range status.Workloads {
 		if len(w.Replicas) == 0 {
-			// Wanted is the number of replicas last requested.
-			rows = append(rows, []string{"fn-" + w.Name, "", "asleep", "", fmt.Sprintf("wanted %d", w.Wanted)})
+			rows = append(rows, []string{"fn-" + w.Name, "", "asleep", "", fmt.Sprintf("wanted %d", w.DesiredReplicas)})
 		}
 		for _, r := range w.Replicas {
 			address := ""

@@ -50,11 +50,11 @@ func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time
 	switch {
 	case awake && !tracker.wasAwake:
 		messages = append(messages, "is awake")
-	// Wanted is the desired replica count. It is also zero during a restart, which is not sleep.
-	case workload.Wanted == 0 && tracker.desiredReplicas > 0 && !workload.Restarting:
+	// The count is also zero during a restart, which is not sleep.
+	case workload.DesiredReplicas == 0 && tracker.desiredReplicas > 0 && !workload.Restarting:
 		messages = append(messages, "is asleep; the next call wakes it")
 	}
-	tracker.desiredReplicas = workload.Wanted
+	tracker.desiredReplicas = workload.DesiredReplicas
 	tracker.wasAwake = awake
 	tracker.problems = problems
 	return messages

@@ -40,7 +40,7 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 	} {
 		now := startedAt.Add(time.Duration(c.elapsedSeconds) * time.Second)
 		got := append(tracker.takeOverdueMessages(now),
-			tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.desiredReplicas, Replicas: c.replicas}, now)...)
+			tracker.update(&wire.LocalWorkload{Name: "shop", DesiredReplicas: c.desiredReplicas, Replicas: c.replicas}, now)...)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("after %d s: %q, want %q", c.elapsedSeconds, got, c.want)
 		}

@@ -122,7 +122,7 @@ func (s *session) isAtRest(ctx context.Context, t watchTarget) bool {
 		return c.Name == processPrefix+t.restartRequest.Process && !c.Alive && c.Failure == ""
 	})
 	return isDone || slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
-		return w.Name == t.restartRequest.Function && w.Wanted == 0
+		return w.Name == t.restartRequest.Function && w.DesiredReplicas == 0
 	})
 }
 

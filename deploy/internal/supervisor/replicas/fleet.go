@@ -308,8 +308,8 @@ func (f *Fleet) updateReplica(w *workload, r *replica, update func(*wire.LocalRe
 	defer f.mu.Unlock()
 	update(&r.status)
 	r.status.HealthPath = w.fn.Health.Path
-	if r.status.Health != nil {
-		r.status.HealthPath = r.status.Health.Path
+	if r.status.ReadinessProbe != nil {
+		r.status.HealthPath = r.status.ReadinessProbe.Path
 	}
 	r.includeInStatus = true
 	if r.stopping {
@@ -354,28 +354,27 @@ func (f *Fleet) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 	return f.publisher.Components(), workloads
 }
 
-// describeWorkload returns the state of w as the scalers see it, where Wanted is the desired replica count
-// and Fixed forbids scaling. f.mu must be held.
+// describeWorkload returns the state of w as the scalers see it. f.mu must be held.
 func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 	out := wire.LocalWorkload{
-		Name:            w.fn.Name,
-		Namespace:       f.opts.Namespace,
-		Annotations:     w.fn.Annotations,
-		Command:         w.fn.DisplayCommand,
-		Wanted:          w.desiredReplicas,
-		Revision:        w.revision,
-		Fixed:           w.fn.DebugURL != "",
-		Replicas:        []wire.LocalReplica{},
-		Restarting:      w.scaledForRestart && w.desiredReplicas == 0,
-		ConfigID:        w.configID,
-		AddedHost:       w.fn.AddedHost,
-		NameIsAmbiguous: slices.Contains(f.ambiguousNames, w.fn.Name),
+		Name:              w.fn.Name,
+		Namespace:         f.opts.Namespace,
+		Annotations:       w.fn.Annotations,
+		Command:           w.fn.DisplayCommand,
+		DesiredReplicas:   w.desiredReplicas,
+		Revision:          w.revision,
+		ExternallyManaged: w.fn.DebugURL != "",
+		Replicas:          []wire.LocalReplica{},
+		Restarting:        w.scaledForRestart && w.desiredReplicas == 0,
+		ConfigID:          w.configID,
+		AddedHost:         w.fn.AddedHost,
+		NameIsAmbiguous:   slices.Contains(f.ambiguousNames, w.fn.Name),
 	}
 	if warning := cmp.Or(w.fn.Refusal, w.envFileWarning); warning != "" {
-		out.Warnings = []string{warning}
+		out.DriverWarnings = []string{warning}
 	}
 	if w.refusesCalls && len(w.activeReplicas()) == 0 {
-		out.Unreachable = "its project is stopping"
+		out.UnreachableReason = "its project is stopping"
 	}
 	for _, r := range w.sortedReplicas() {
 		if r.includeInStatus {

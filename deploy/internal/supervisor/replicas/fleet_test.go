@@ -77,9 +77,7 @@ func testMain(m *testing.M) int {
 	return code
 }
 
-// fleetFixture is a Fleet (which runs the replicas of functions as local processes) with one function, and a
-// watch that records the function's states. In a state, Wanted is the requested number of replicas, and
-// Revision identifies the last change of that number.
+// fleetFixture is a Fleet with one function, and a watch that records the function's states.
 type fleetFixture struct {
 	t            *testing.T
 	fleet        *Fleet
@@ -182,7 +180,7 @@ func (f *fleetFixture) scale(n int, epoch uint64, replicasToStop ...string) {
 		IfRevision: workloads[0].Revision,
 		Victims:    replicasToStop,
 	})
-	if err != nil || scaled.Wanted != n {
+	if err != nil || scaled.DesiredReplicas != n {
 		f.t.Fatalf("scaling to %d: %+v, %v", n, scaled, err)
 	}
 }
@@ -199,7 +197,7 @@ func TestScaleStopsNamedReplicasThenHighestAndReusesLowestIndex(t *testing.T) {
 	fixture.scale(1, 1)
 	fixture.waitFor("the highest gone", exactlyReady("0"))
 	fixture.scale(0, 1)
-	fixture.waitFor("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.Wanted == 0 })
+	fixture.waitFor("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.DesiredReplicas == 0 })
 }
 
 // A replica that started next to its stopping predecessor would read data that has not been saved yet.
@@ -212,7 +210,7 @@ func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 	finishCall := holdCall(t, fixture.state.Replicas[0].Port)
 	fixture.scale(0, 1)
 	fixture.waitFor("stopping", func(w wire.LocalWorkload) bool {
-		return w.Wanted == 0 && len(indexesInState(w, wire.LocalStopping)) == 1
+		return w.DesiredReplicas == 0 && len(indexesInState(w, wire.LocalStopping)) == 1
 	})
 	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); err != nil {
 		t.Fatal(err)
@@ -234,7 +232,7 @@ func TestWakeScalesOnlyFromZero(t *testing.T) {
 	t.Parallel()
 	fixture := newFixture(t, nil)
 	first, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName, IfRevision: fixture.state.Revision})
-	if err != nil || first.Wanted != 2 {
+	if err != nil || first.DesiredReplicas != 2 {
 		t.Fatalf("waking: %+v, %v", first, err)
 	}
 	// A second scaler wakes the function too, with an outdated revision. The function is already awake, so
@@ -305,14 +303,15 @@ func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
-		if !errors.Is(c.want, agentapi.ErrUnknownFunction) && (scaled.Wanted != 1 || scaled.Revision != current.Revision) {
+		if !errors.Is(c.want, agentapi.ErrUnknownFunction) &&
+			(scaled.DesiredReplicas != 1 || scaled.Revision != current.Revision) {
 			t.Errorf("%s: returned %+v, want the current state", c.name, scaled)
 		}
 	}
 }
 
 // A function with a debugUrl is run by the user, typically in a debugger. The fleet starts no process for it,
-// reports that URL as its only replica, and marks the replica count as Fixed.
+// reports that URL as its only replica, and marks it as ExternallyManaged.
 func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 	t.Parallel()
 	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
@@ -325,7 +324,8 @@ func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 		f.Health.Period = 50 * time.Millisecond
 	})
 	debugFixture.waitFor("the virtual replica ready", func(w wire.LocalWorkload) bool {
-		return w.Fixed && w.Wanted == 1 && len(w.Replicas) == 1 && w.Replicas[0].State == wire.LocalReady &&
+		return w.ExternallyManaged && w.DesiredReplicas == 1 && len(w.Replicas) == 1 &&
+			w.Replicas[0].State == wire.LocalReady &&
 			w.Replicas[0].Name == debugFixture.functionName+"-debug"
 	})
 	if _, err := debugFixture.fleet.Scale(wire.LocalScale{

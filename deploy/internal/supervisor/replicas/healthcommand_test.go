@@ -39,7 +39,7 @@ func TestHealthCommandTakesPrecedenceOverTheOpenPort(t *testing.T) {
 	}
 	fixture.waitFor("ready", exactlyReady("0"))
 	for _, state := range fixture.stateHistory {
-		if len(state.Replicas) > 0 && state.Replicas[0].Health != nil {
+		if len(state.Replicas) > 0 && state.Replicas[0].ReadinessProbe != nil {
 			t.Fatalf("the edges were allowed to probe the port: %+v", state.Replicas[0])
 		}
 	}

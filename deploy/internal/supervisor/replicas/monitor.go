@@ -325,7 +325,7 @@ func (m *monitor) fillAddress(status *wire.LocalReplica) {
 	status.Host = m.host
 	status.Port = m.port
 	status.PortReason = m.portReason
-	status.Health = m.healthCheckForEdges()
+	status.ReadinessProbe = m.healthCheckForEdges()
 }
 
 // handleResult processes the result of a probe, or errNotListening. It returns the pause before the next
@@ -381,7 +381,7 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 	case pathMissing: // /health may not exist. The monitor keeps trying it, but the edges are told not to probe.
 		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
 			m.fillAddress(status)
-			status.Health = nil
+			status.ReadinessProbe = nil
 		})
 	default:
 		m.publishAddress()

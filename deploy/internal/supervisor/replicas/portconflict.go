@@ -167,12 +167,12 @@ func (f *Fleet) waitForFreePort(w *workload, r *replica, conflict portConflict) 
 	r.loggedProblem = ""
 	f.updateReplica(w, r, func(status *wire.LocalReplica) {
 		*status = wire.LocalReplica{
-			Name:     r.name,
-			Instance: status.Instance,
-			State:    wire.LocalBackoff,
-			Detail:   detail,
-			Cause:    function.CauseUnschedulable,
-			Unplaced: true, // like an unschedulable pod: tells the scaler that more replicas would not help
+			Name:          r.name,
+			Instance:      status.Instance,
+			State:         wire.LocalBackoff,
+			Detail:        detail,
+			Cause:         function.CauseUnschedulable,
+			Unschedulable: true,
 		}
 	})
 	ticker := time.NewTicker(conflictPollInterval)

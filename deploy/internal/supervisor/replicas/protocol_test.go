@@ -224,7 +224,7 @@ func TestNonHTTPServersBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
 				}
 				for _, state := range fixture.stateHistory {
 					for _, r := range state.Replicas {
-						if r.Health != nil && r.Health.Path != "" {
+						if r.ReadinessProbe != nil && r.ReadinessProbe.Path != "" {
 							t.Fatalf("edges were given an HTTP check: %+v", r)
 						}
 					}

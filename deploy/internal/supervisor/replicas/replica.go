@@ -278,7 +278,7 @@ func (f *Fleet) monitorDebugReplica(w *workload, r *replica) {
 			State:    wire.LocalStarting,
 		}
 		if len(w.fn.HealthCommand) == 0 {
-			status.Health = &w.fn.Health
+			status.ReadinessProbe = &w.fn.Health
 		}
 	})
 	m := f.newMonitor(w, r, time.Now())

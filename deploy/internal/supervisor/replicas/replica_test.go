@@ -41,8 +41,9 @@ func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 	if first := fixture.stateHistory[2].Replicas[0]; first.Port != 0 {
 		t.Errorf("the first event of a replica already has an address: %+v", first)
 	}
-	if r := fixture.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" || r.Health == nil ||
-		r.Health.Path != "/health" ||
+	if r := fixture.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" ||
+		r.ReadinessProbe == nil ||
+		r.ReadinessProbe.Path != "/health" ||
 		!r.WasReady {
 		t.Errorf("it is ready as %+v", r)
 	}
@@ -57,7 +58,8 @@ func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 		fixture.waitFor(name+": an address", func(w wire.LocalWorkload) bool {
 			return len(w.Replicas) == 1 && w.Replicas[0].Port != 0
 		})
-		if r := fixture.state.Replicas[0]; r.State != wire.LocalStarting || r.Health == nil || r.Health.Path != path {
+		if r := fixture.state.Replicas[0]; r.State != wire.LocalStarting ||
+			r.ReadinessProbe == nil || r.ReadinessProbe.Path != path {
 			t.Errorf("%s: published as %+v", name, r)
 		}
 	}

@@ -91,7 +91,7 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 				if !f.stopping { // otherwise the edges have already finished their calls
 					r.drainTimeout = max(wire.RemovalDrainTimeout-time.Since(w.leavingSince), wire.WatchDrainTimeout)
 					r.status.AwaitsDisconnect = true
-					r.status.Leaving = true
+					r.status.IsLeaving = true
 				}
 				r.requestStop()
 			}

@@ -61,9 +61,9 @@ func NewFixture(t testing.TB) *Fixture {
 		{Path: "/compute", Visibility: function.Public}, {Path: "/private", Visibility: function.Private},
 		{Path: "/noprefix", Visibility: function.Public}, {Path: "/Admin", Visibility: function.Private},
 	}}, &wire.FunctionRecord{
-		Namespace: "default",
-		Wanted:    2,
-		Kind:      "Deployment",
+		Namespace:       "default",
+		DesiredReplicas: 2,
+		Kind:            "Deployment",
 		Replicas: []*wire.Replica{
 			ready, {Name: "s", Host: "10.0.0.2", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_STARTING},
 		},

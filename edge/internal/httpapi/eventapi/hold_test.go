@@ -27,9 +27,9 @@ func (f *eventsFixture) startReplica(addresses ...*wire.OwnAddress) {
 		identity.PendingSinceUnixMs = time.Now().UnixMilli() + 1 // rounded up, to follow a connection just made
 	}
 	f.AddFunction("other", function.Specification{}, &wire.FunctionRecord{
-		Namespace: "blog",
-		Wanted:    1,
-		Replicas:  []*wire.Replica{{Name: "other-1", Identity: identity}},
+		Namespace:       "blog",
+		DesiredReplicas: 1,
+		Replicas:        []*wire.Replica{{Name: "other-1", Identity: identity}},
 	})
 }
 

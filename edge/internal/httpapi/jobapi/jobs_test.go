@@ -99,17 +99,17 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 			{apitest.ExternalPeer, "X: y", nil, kindExternal, nil}, {apitest.ExternalPeer, keyHeader, keys, kindWithKey, nil},
 			{apitest.InternalPeer, crossSiteHeader, nil, kindExternal, nil},
 			{apitest.InternalPeer, "X: y", nil, kindInternal, &wire.JobNeighbor{
-				Namespaces: []string{"default"},
-				Elsewhere:  kindExternal,
+				Namespaces:    []string{"default"},
+				KindElsewhere: kindExternal,
 			}},
 			{apitest.InternalPeer, "X: y", keys, kindInternal, &wire.JobNeighbor{
-				Namespaces: []string{"default"},
-				Elsewhere:  kindExternal,
-				LockedOut:  route.requiresKey,
+				Namespaces:    []string{"default"},
+				KindElsewhere: kindExternal,
+				LockedOut:     route.requiresKey,
 			}},
 			{apitest.InternalPeer, keyHeader, keys, kindInternal, &wire.JobNeighbor{
-				Namespaces: []string{"default"},
-				Elsewhere:  kindWithKey,
+				Namespaces:    []string{"default"},
+				KindElsewhere: kindWithKey,
 			}},
 		} {
 			received = nil
@@ -126,7 +126,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 			got := received.GetNeighbor()
 			if received.GetCallerKind() != c.kind || (got == nil) != (c.wantNamespaceTrust == nil) ||
 				!slices.Equal(got.GetNamespaces(), c.wantNamespaceTrust.GetNamespaces()) ||
-				got.GetElsewhere() != c.wantNamespaceTrust.GetElsewhere() ||
+				got.GetKindElsewhere() != c.wantNamespaceTrust.GetKindElsewhere() ||
 				got.GetLockedOut() != c.wantNamespaceTrust.GetLockedOut() {
 				t.Errorf("%s %s from %s with %q: the queue was told %v, want %v %v",
 					route.method, route.path, c.peer, c.header, received, c.kind, c.wantNamespaceTrust)

@@ -231,7 +231,7 @@ func (l Routes) streamFunctionLogs(
 				return fmt.Errorf("%w: %s is a WebSocket worker, whose logs SlimFaas cannot read; "+
 					"read them where the worker runs", queueclient.ErrNoLog, f.Name())
 			}
-			sleepsOnKubernetes := f.Record().GetWorkload() != "" && f.Record().GetWanted() == 0
+			sleepsOnKubernetes := f.Record().GetWorkload() != "" && f.Record().GetDesiredReplicas() == 0
 			if replica == "" && sleepsOnKubernetes && errors.Is(err, queueclient.ErrNoLog) {
 				return fmt.Errorf("%w: %s is asleep, and Kubernetes keeps no logs of deleted pods",
 					queueclient.ErrNoLog, f.Name())

@@ -46,7 +46,7 @@ func (o Routes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	// Each edge has a session in the queue, and the leading scaler may hold a lock there. A session is live
 	// unless it has ended or its edge has stopped responding (Vanished). Neither sessions nor locks can be
 	// read while the queue has no leader, but the member list is still useful then.
-	if state, err := o.Queue.Facts(ctx); err != nil {
+	if state, err := o.Queue.CoordinationState(ctx); err != nil {
 		o.Log.Warn("reading sessions and locks failed", "err", err)
 	} else {
 		status.Edges = []statusview.ClusterEdge{}

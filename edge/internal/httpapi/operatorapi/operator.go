@@ -42,9 +42,9 @@ type Queue interface {
 	ForwardOperatorRequest(context.Context, *wire.AskRequest) (*wire.AskResponse, error)
 	// Cluster returns the queue's nodes.
 	Cluster(context.Context) (*wire.ClusterResponse, error)
-	// Facts returns what the queue stores besides calls: the sessions of connected edges and scalers, the locks, and
-	// operators' scaling overrides.
-	Facts(context.Context) (*wire.FactsResponse, error)
+	// CoordinationState returns what the queue stores besides calls: the sessions of connected edges and scalers, the
+	// locks, and operators' scaling overrides.
+	CoordinationState(context.Context) (*wire.CoordinationState, error)
 	// DemandWithHealth returns the async calls of each function, with the blocked ordering keys.
 	DemandWithHealth(context.Context) (*wire.DemandReport, error)
 	// GetCall reads the state of a call, and GetResult reads the function's stored response.
@@ -239,7 +239,7 @@ func localFunctionStateOf(f *replica.Function) localFunctionState {
 	}
 	state := localFunctionState{
 		Function:         f.Name(),
-		DesiredReplicas:  record.GetWanted(),
+		DesiredReplicas:  record.GetDesiredReplicas(),
 		Reason:           record.GetReason(),
 		Epoch:            record.GetVersion().GetEpoch(),
 		Seq:              record.GetVersion().GetSeq(),

@@ -37,7 +37,7 @@ type operatorFixture struct {
 	overrides           []*wire.Override
 	doErr               error
 	clusterErr          error
-	stateAndAttemptsErr error            // returned by Facts and CollectAttempts
+	stateAndAttemptsErr error            // returned by CoordinationState and CollectAttempts
 	queueRequest        *wire.AskRequest // the last request forwarded to the queue's leader
 	forwardErr          error
 	storedRequest       *wire.StoredRequest // returned for /details
@@ -101,8 +101,8 @@ func (f *operatorFixture) Cluster(context.Context) (*wire.ClusterResponse, error
 	}, f.clusterErr
 }
 
-func (f *operatorFixture) Facts(context.Context) (*wire.FactsResponse, error) {
-	return &wire.FactsResponse{
+func (f *operatorFixture) CoordinationState(context.Context) (*wire.CoordinationState, error) {
+	return &wire.CoordinationState{
 		Sessions: []*wire.Session{
 			{Id: 3, Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE},
 			{Id: 4, Name: "scaler-0", Kind: wire.SessionKind_SESSION_KIND_SCALER},

@@ -57,7 +57,7 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
-	state, err := o.Queue.Facts(ctx)
+	state, err := o.Queue.CoordinationState(ctx)
 	if err != nil {
 		o.writeUnconfirmedChange(w, err)
 		return
@@ -94,7 +94,7 @@ func (o Routes) servePause(w http.ResponseWriter, r *http.Request, info *httpapi
 func (o Routes) resumeRemovedFunction(w http.ResponseWriter, r *http.Request, pauseKey string) {
 	ctx, cancel := context.WithTimeout(r.Context(), httpapi.QueueTimeout)
 	defer cancel()
-	state, err := o.Queue.Facts(ctx)
+	state, err := o.Queue.CoordinationState(ctx)
 	if err != nil {
 		o.writeUnconfirmedChange(w, err)
 		return

@@ -50,14 +50,12 @@ func (o Routes) serveScale(w http.ResponseWriter, r *http.Request, info *httpapi
 		})
 		return
 	}
-	// NoScaleDown is the reason why the function must not be scaled down, and Wanted is its desired replica
-	// count.
-	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
+	if record := f.Record(); record.GetNoScaleDownReason() != "" && replicas < record.GetDesiredReplicas() {
 		problem.Write(w, problem.Problem{
 			Status: http.StatusConflict,
 			Type:   "urn:slimfaas:not-scaled-down",
 			Title:  "Function cannot be scaled down",
-			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDown() + ".",
+			Detail: f.Name() + " keeps its replicas: " + record.GetNoScaleDownReason() + ".",
 		})
 		return
 	}

@@ -14,15 +14,15 @@ func TestScaleRefusesToLowerProtectedFunction(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t)
 	record := &wire.FunctionRecord{
-		Name:        "db",
-		Version:     &wire.Version{Epoch: 1, Seq: 2},
-		Wanted:      2,
-		NoScaleDown: "its volumes would be deleted",
+		Name:              "db",
+		Version:           &wire.Version{Epoch: 1, Seq: 2},
+		DesiredReplicas:   2,
+		NoScaleDownReason: "its volumes would be deleted",
 	}
 	fx.Functions.Apply(record, &function.Specification{})
 	for _, body := range []string{`{"Replicas":0}`, `{"Replicas":1}`} {
 		w := fx.putScale(apitest.LoopbackPeer, "db", body)
-		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), record.GetNoScaleDown()) ||
+		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), record.GetNoScaleDownReason()) ||
 			len(fx.scaleOps) > 0 {
 			t.Errorf("%s: %d %s; stored %v", body, w.Code, w.Body, fx.scaleOps)
 		}

@@ -51,7 +51,7 @@ func (h *Home) addHealthIssues(response *statusview.Overview, r *http.Request, i
 		if f, ok := h.api.FindFunction(entry.Name); ok {
 			entry.Address = listeners.AddressOf(f)
 			entry.Ports, entry.TCPOnly = portview.FromGrants(f.Record().GetPorts()), f.IsTCPOnly()
-			entry.Unreachable = f.Record().GetUnreachable()
+			entry.Unreachable = f.Record().GetUnreachableReason()
 		}
 	}
 }

@@ -85,12 +85,12 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 		t.Fatal(err)
 	}
 	record := &wire.FunctionRecord{
-		Name:      "vault",
-		Namespace: "default",
-		Version:   &wire.Version{Epoch: 1, Seq: 1},
-		Wanted:    7,
-		Reason:    "41 calls under way",
-		Problems:  []string{"x: not a number"},
+		Name:            "vault",
+		Namespace:       "default",
+		Version:         &wire.Version{Epoch: 1, Seq: 1},
+		DesiredReplicas: 7,
+		Reason:          "41 calls under way",
+		Problems:        []string{"x: not a number"},
 	}
 	for _, name := range []string{"v1", "v2", "v3"} {
 		record.Replicas = append(record.Replicas, &wire.Replica{

@@ -189,7 +189,7 @@ func TestFailedWaitHasSpan(t *testing.T) { // not parallel: sets the environment
 			t.Run(path+"/"+c.wantReason, func(t *testing.T) {
 				e, client, spans := startTracedEdge(t, path, startScriptedReplica(t, nil))
 				asleep := proto.CloneOf(e.Record)
-				asleep.Wanted, asleep.Replicas = 0, nil
+				asleep.DesiredReplicas, asleep.Replicas = 0, nil
 				e.Functions.Apply(asleep, &function.Specification{})
 				client.send(strings.TrimSuffix(rawGET("/x"), "\r\n") + sampledTrace + "Prefer: " + c.prefer + "\r\n\r\n")
 				if c.callerLeaves {

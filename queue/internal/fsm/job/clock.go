@@ -19,8 +19,7 @@ const RestartThresholdMs = 3 * 60 * 60 * 1000
 // back from fromUnixMs to e.NowUnixMs(). Schedules that were created or fired while the clock was ahead would
 // stall until it caught up, so RewindClock restarts them from the corrected time.
 //
-// A schedule's Place field is its position in the list of schedules. Each restarted schedule moves to the end
-// of the list, so that the scaler, which fires the schedules, reads it again.
+// Each restarted schedule moves to the end of the list, so that the scaler, which fires the schedules, reads it again.
 func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	nowMs, oldPosition := e.NowUnixMs(), s.lastSchedulePosition
 	for _, schedule := range s.schedules {
@@ -30,7 +29,7 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 		e.Delete(scheduleKey(schedule))
 		s.lastSchedulePosition++
 		// LastUnixMs is the last due time. The schedule next fires at the first due time after it.
-		schedule.Place = s.lastSchedulePosition
+		schedule.Position = s.lastSchedulePosition
 		schedule.LastUnixMs = nowMs
 		// Clamp the last due time whose run succeeded (DoneUnixMs), and the time of that success.
 		schedule.DoneUnixMs, schedule.SucceededUnixMs = min(schedule.GetDoneUnixMs(),
@@ -40,7 +39,7 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	if s.lastSchedulePosition == oldPosition {
 		return
 	}
-	slices.SortFunc(s.schedules, func(a, b *wire.JobSchedule) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) })
+	slices.SortFunc(s.schedules, func(a, b *wire.JobSchedule) int { return cmp.Compare(a.GetPosition(), b.GetPosition()) })
 	e.Put([]byte{keyPrefixLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	e.Notify(ChangeEvent{}) // an event without a run ID means that the schedules have changed
 }

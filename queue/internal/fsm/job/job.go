@@ -13,7 +13,7 @@
 // A schedule remembers the last due time for which it fired. That time is stored atomically with the run, so
 // no due time gets two runs, even across leader changes.
 //
-// Runs and schedules are ordered by their position, an increasing number that is stored in their Place field.
+// Runs and schedules are ordered by their position, an increasing number.
 package job
 
 import (
@@ -199,7 +199,7 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 		Job:          c.GetJob(),
 		RequestSeq:   e.PutPayload(c.GetRequest()),
 		State:        wire.JobRunState_JOB_RUN_STATE_QUEUED,
-		Place:        s.allocRunPosition(e),
+		Position:     s.allocRunPosition(e),
 		QueuedUnixMs: e.NowUnixMs(),
 		CallerKind:   c.GetCallerKind(),
 	}
@@ -505,11 +505,11 @@ func (s *State) setRunState(run *wire.JobRun, newState wire.JobRunState) {
 
 // searchRun returns the index at which run is, or would be inserted, in a list sorted by position.
 func searchRun(list []*wire.JobRun, run *wire.JobRun) (i int, found bool) {
-	if n := len(list); n == 0 || list[n-1].GetPlace() < run.GetPlace() {
+	if n := len(list); n == 0 || list[n-1].GetPosition() < run.GetPosition() {
 		return n, false // the usual case: the run is the newest
 	}
 	return slices.BinarySearchFunc(list, run, func(a, b *wire.JobRun) int {
-		return comparePositions(a.GetPlace(), b.GetPlace())
+		return comparePositions(a.GetPosition(), b.GetPosition())
 	})
 }
 

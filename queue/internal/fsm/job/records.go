@@ -24,7 +24,7 @@ const (
 )
 
 func runKey(run *wire.JobRun) []byte {
-	return binary.BigEndian.AppendUint64([]byte{keyPrefixRun}, run.GetPlace())
+	return binary.BigEndian.AppendUint64([]byte{keyPrefixRun}, run.GetPosition())
 }
 
 // saveRun writes the record of a run.

@@ -15,14 +15,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Schedules returns all schedules, sorted by position, the increasing number in their Place field. The caller
-// must not modify or retain them.
+// Schedules returns all schedules, sorted by position. The caller must not modify or retain them.
 func (s *State) Schedules() []*wire.JobSchedule { return s.schedules }
 
 // SchedulesAfter returns the schedules whose position is higher than the given one.
 func (s *State) SchedulesAfter(position uint64) []*wire.JobSchedule {
 	i, _ := slices.BinarySearchFunc(s.schedules, position+1, func(sched *wire.JobSchedule, position uint64) int {
-		return cmp.Compare(sched.GetPlace(), position)
+		return cmp.Compare(sched.GetPosition(), position)
 	})
 	return s.schedules[i:]
 }
@@ -141,7 +140,7 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 		return
 	}
 	s.lastSchedulePosition++
-	sched.Place = s.lastSchedulePosition
+	sched.Position = s.lastSchedulePosition
 	sched.LastRun = nil
 	if sched.GetLastUnixMs() == 0 {
 		sched.LastUnixMs = e.NowUnixMs()
@@ -256,7 +255,7 @@ func (s *State) recordScheduleSuccess(e *fsm.Entry, run *wire.JobRun) {
 }
 
 func scheduleKey(sched *wire.JobSchedule) []byte {
-	return binary.BigEndian.AppendUint64([]byte{keyPrefixSchedule}, sched.GetPlace())
+	return binary.BigEndian.AppendUint64([]byte{keyPrefixSchedule}, sched.GetPosition())
 }
 
 func (s *State) saveSchedule(e *fsm.Entry, sched *wire.JobSchedule) {

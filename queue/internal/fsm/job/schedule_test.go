@@ -121,13 +121,13 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 
 func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	fx := newFixture(t)
-	// formatSchedules formats each schedule as number:position@last due time. The position (Place) gives the
+	// formatSchedules formats each schedule as number:position@last due time. The position gives the
 	// order of creation, and the time is relative to the fixture's start, 1e12.
 	formatSchedules := func() string {
 		var formatted []string
 		for _, sched := range fx.state().Schedules() {
 			formatted = append(formatted,
-				fmt.Sprintf("%d:%d@%d", sched.GetId()[15], sched.GetPlace(), sched.GetLastUnixMs()-1e12))
+				fmt.Sprintf("%d:%d@%d", sched.GetId()[15], sched.GetPosition(), sched.GetLastUnixMs()-1e12))
 		}
 		return strings.Join(formatted, " ")
 	}
@@ -158,7 +158,7 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	if len(after) != 1 {
 		t.Fatalf("SchedulesAfter(1) = %v, want one schedule", after)
 	}
-	if got := after[0].GetPlace(); got != 5 {
+	if got := after[0].GetPosition(); got != 5 {
 		t.Errorf("the schedule after position 1 is at position %d, want 5", got)
 	}
 	if fx.state().Config().GetSchedules() != nil {

@@ -88,7 +88,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
 	defer s.flushDirty(e)
 	result := fsm.Result{Code: fsm.OK}
-	maxBytes := report.GetRoom() // the memory limit for all statistics; 0 turns them off
+	maxBytes := report.GetCapacityBytes() // 0 turns statistics off
 	if maxBytes <= 0 {
 		s.dropAll()
 		return result

@@ -56,7 +56,7 @@ func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result
 }
 
 func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
-	report.Room = fx.maxBytes // the memory limit for all statistics
+	report.CapacityBytes = fx.maxBytes
 	report.KeepHistograms = fx.keepsHistograms
 	body, err := proto.Marshal(report)
 	if err != nil {

@@ -127,9 +127,9 @@ func RemoveNamesCommands(m *fsm.Machine, names []string) (commands []*wire.Worke
 		}
 		placeholder := &wire.Worker{Id: "reserve/" + name, Function: name}
 		commands = append(commands, &wire.WorkerCommand{Join: &wire.WorkerJoin{
-			Worker:    placeholder,
-			Function:  reservationOf(s.functions[name].record),
-			CallsWait: true,
+			Worker:         placeholder,
+			Function:       reservationOf(s.functions[name].record),
+			HasStoredState: true,
 		}})
 		removal.Leaves = append(removal.Leaves, placeholder.GetId())
 	}

@@ -224,7 +224,7 @@ func TestNameStaysInItsNamespaceWhileAnythingIsStored(t *testing.T) {
 			fx := newFixture(t)
 			joinFromTeamB := func() wire.WorkerVerdict {
 				command := joinCommand("b", &wire.WorkerFunction{Name: "f", Namespace: "team-b"})
-				command.Join.CallsWait = IsInUse(fx.machine, "f")
+				command.Join.HasStoredState = IsInUse(fx.machine, "f")
 				return wire.WorkerVerdict(fx.applyWorkerCommand(command).Count)
 			}
 			fx.joinAndLeave(&wire.WorkerFunction{Name: "f", Namespace: "team-a"})

@@ -128,7 +128,7 @@ func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
 	}
 	f := s.functions[requestedFunction.GetName()]
 	hasWorkers := f != nil && f.workerCount > 0
-	hasStoredData := join.GetCallsWait()
+	hasStoredData := join.GetHasStoredState()
 	switch {
 	case f != nil && f.record.GetNamespace() != requestedFunction.GetNamespace() && (hasWorkers || hasStoredData):
 		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE) // another namespace owns the name

@@ -83,9 +83,9 @@ func (fx *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
 func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
 	fx.t.Helper()
 	result := fx.applyWorkerCommand(&wire.WorkerCommand{Join: &wire.WorkerJoin{
-		Worker:    &wire.Worker{Id: id, Function: "f", Session: fx.session},
-		Function:  &wire.WorkerFunction{Name: "f", Namespace: namespace, Fingerprint: []byte(configuration)},
-		CallsWait: fx.machine.CountersOf("f").Unfinished() > 0, // the function has unfinished calls
+		Worker:         &wire.Worker{Id: id, Function: "f", Session: fx.session},
+		Function:       &wire.WorkerFunction{Name: "f", Namespace: namespace, Fingerprint: []byte(configuration)},
+		HasStoredState: fx.machine.CountersOf("f").Unfinished() > 0, // the function has unfinished calls
 	}})
 	// The result of a join carries the verdict in its Count field.
 	if got := wire.WorkerVerdict(result.Count); got != want {

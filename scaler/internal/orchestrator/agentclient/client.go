@@ -127,10 +127,9 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: read response: %w: %w",
 			path, function, orchestrator.ErrUnreachable, err)
 	}
-	// The response holds the requested replica count (Wanted) and its revision, or an error message.
 	var decoded wire.LocalScaled
 	decodeErr := json.Unmarshal(rawBody, &decoded)
-	state := orchestrator.ScaleResult{DesiredReplicas: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
+	state := orchestrator.ScaleResult{DesiredReplicas: decoded.DesiredReplicas, Revision: formatRevision(decoded.Revision)}
 	switch response.StatusCode {
 	case http.StatusOK:
 		if decodeErr != nil {

@@ -243,57 +243,26 @@ func mapValues[V any](m map[string]V) []V {
 }
 
 func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
-	// src.Fixed means that something other than SlimFaas controls the replica count.
 	workload := orchestrator.Workload{
-		Key:               src.Name,
-		Name:              src.Name,
-		Namespace:         src.Namespace,
-		Kind:              "Deployment",
-		Annotations:       src.Annotations,
-		DesiredReplicas:   src.Wanted,
-		Revision:          formatRevision(src.Revision),
-		ExternallyManaged: src.Fixed,
-		StoppedByUser:     src.StoppedByUser,
-		RanToCompletion:   src.Finished,
-		SetupErrors:       src.Problems,
-		DriverWarnings:    src.Warnings,
-		Command:           src.Command,
-		Project:           src.Project,
-		IgnoredHosts:      src.IgnoredHosts,
-		Alias:             src.Alias,
-		ClaimedName:       src.ClaimedName,
-		ConfigID:          src.ConfigID,
-		NameIsAmbiguous:   src.NameIsAmbiguous,
-		AddedHost:         src.AddedHost,
-		Replicas:          make([]orchestrator.Replica, 0, len(src.Replicas)),
-
-		UnreachableReason:   src.Unreachable,
-		MissingPath:         src.MissingPath,
-		NoScaleDownReason:   src.NoScaleDown,
-		BusyReason:          src.Busy,
-		DeploymentReason:    src.NeededByDeployment,
-		HoldReason:          src.HeldByDeployment,
-		SharesHostAddress:   src.SharesAddress,
-		StartsWhenCalled:    src.StartsWhenCalled,
-		ReadyFor:            src.ReadyFor,
-		FailedFor:           src.FailedFor,
-		RememberedDependsOn: src.RememberedDependsOn,
-		KeptStoppedSince:    timeFromUnixMs(src.KeptStoppedUnixMs),
-		RegularlyKilled:     src.RegularlyKilled,
-		RefusedHosts:        src.RefusedHosts,
-		RefusedPorts:        src.RefusedPorts,
+		WorkloadState:   src.WorkloadState,
+		Key:             src.Name,
+		Name:            src.Name,
+		Namespace:       src.Namespace,
+		Kind:            "Deployment",
+		Annotations:     src.Annotations,
+		DesiredReplicas: src.DesiredReplicas,
+		Revision:        formatRevision(src.Revision),
+		ConfigID:        src.ConfigID,
+		Replicas:        make([]orchestrator.Replica, 0, len(src.Replicas)),
 	}
 	_, workload.HasFrozenReplica = src.Annotations[orchestrator.AnnotationFrozen]
 	delete(workload.Annotations, orchestrator.AnnotationFrozen) // sleep must not look like a change of configuration
-	for _, name := range src.AmbiguousNames {
-		workload.AmbiguousNames = append(workload.AmbiguousNames, orchestrator.AmbiguousName(name))
-	}
 	if src.Image != "" {
 		workload.Images = []string{src.Image}
 	}
 	for i := range src.Replicas {
 		replica := replicaFromWire(&src.Replicas[i])
-		if src.Unreachable != "" && replica.Identity == nil {
+		if src.UnreachableReason != "" && replica.Identity == nil {
 			replica.Identity = &orchestrator.Identity{} // edges must not wait for its address
 		}
 		workload.Replicas = append(workload.Replicas, replica)
@@ -305,15 +274,15 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	condition := src.Condition()
 	replica := orchestrator.Replica{
 		Name:           src.Name,
-		IncarnationID:  src.Instance,
+		Instance:       src.Instance,
 		Host:           src.Host,
-		NotReadyReason: src.Detail,
+		Detail:         src.Detail,
 		Cause:          condition.Cause,
 		CrashCount:     condition.CrashCount,
 		Failure:        condition.Failure,
-		ReadinessProbe: src.Health,
+		ReadinessProbe: src.ReadinessProbe,
 		WasReady:       src.WasReady,
-		Unschedulable:  src.Unplaced,
+		Unschedulable:  src.Unschedulable,
 		PortReason:     src.PortReason,
 		FailsToStart:   src.State == wire.LocalBackoff && src.Detail != "",
 		StartedAt:      timeFromUnixMs(src.StartedUnixMs),
@@ -331,7 +300,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	case src.State == wire.LocalStopping:
 		replica.Phase = orchestrator.TerminatingOrFailed
 		replica.AwaitsDisconnect = src.AwaitsDisconnect
-		replica.IsLeaving = src.Leaving
+		replica.IsLeaving = src.IsLeaving
 	// A replica that is ready without an address is a background process that receives no calls, and is not
 	// Pending.
 	case src.State == wire.LocalBackoff || (!hasAddress && src.State != wire.LocalReady):

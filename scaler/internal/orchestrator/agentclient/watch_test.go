@@ -66,7 +66,7 @@ func TestUnreachableReplicaAlwaysHasIdentity(t *testing.T) {
 		{"unreachable with addresses", "no shared network", "192.0.2.1 192.0.2.2", known},
 		{"unreachable without addresses", "no shared network", "", &orchestrator.Identity{}},
 	} {
-		src := &wire.LocalWorkload{Unreachable: c.unreachable, Replicas: []wire.LocalReplica{{Addresses: c.addresses}}}
+		src := &wire.LocalWorkload{UnreachableReason: c.unreachable, Replicas: []wire.LocalReplica{{Addresses: c.addresses}}}
 		if got := workloadFromWire(src).Replicas[0].Identity; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: Identity = %+v, want %+v", c.name, got, c.want)
 		}

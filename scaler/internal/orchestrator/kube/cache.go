@@ -423,14 +423,14 @@ func (cluster *clusterCache) isPodPatchForbidden(namespace string) bool {
 	return cluster.podPatchForbidden[namespace] || cluster.podPatchForbidden[""]
 }
 
-// explainOrderedStart appends to the NotReadyReason of each unready replica of an ordered StatefulSet that later pods
+// explainOrderedStart appends to the Detail of each unready replica of an ordered StatefulSet that later pods
 // are waiting for that replica.
 func explainOrderedStart(replicas []orchestrator.Replica, statefulSetName string) {
 	for i := range replicas {
 		r := &replicas[i]
 		if r.Phase == orchestrator.Starting || r.Phase == orchestrator.NotReady || r.Phase == orchestrator.Pending {
 			ordinal := strings.TrimPrefix(r.Name, statefulSetName+"-")
-			r.NotReadyReason = strings.TrimPrefix(r.NotReadyReason+"; ",
+			r.Detail = strings.TrimPrefix(r.Detail+"; ",
 				"; ") + "later pods wait for ordinal " + ordinal + " (OrderedReady)"
 		}
 	}

@@ -165,7 +165,7 @@ func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	if got := w.Replicas[0].Phase; got != orchestrator.Pending {
 		t.Errorf("phase without a port = %v, want %v", got, orchestrator.Pending)
 	}
-	if got := w.Replicas[0].NotReadyReason; !strings.Contains(got, "SlimFaas/Port") {
+	if got := w.Replicas[0].Detail; !strings.Contains(got, "SlimFaas/Port") {
 		t.Errorf("NotReadyReason without a port = %q, want it to name SlimFaas/Port", got)
 	}
 	cluster.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))

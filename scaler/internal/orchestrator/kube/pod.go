@@ -43,7 +43,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	status := podinfo.ContainerStatus(pod, target.container)
 	r := orchestrator.Replica{
 		Name:             pod.Name,
-		IncarnationID:    instanceID(pod, status),
+		Instance:         instanceID(pod, status),
 		Host:             podinfo.Address(pod),
 		HasSharedAddress: pod.Spec.HostNetwork,
 		Ports:            podPorts(pod, target.port),
@@ -62,7 +62,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	default:
 		r.ReadinessProbe, r.StartupProbe = edgeProbes(target.container, status, target.port)
 	}
-	r.Phase, r.NotReadyReason, r.Unschedulable = podPhase(pod, status, r.WasReady)
+	r.Phase, r.Detail, r.Unschedulable = podPhase(pod, status, r.WasReady)
 	r.FailsToStart = r.Phase == orchestrator.Pending && podinfo.StuckReason(pod) != ""
 	setCause(&r, pod, target.container, status)
 	if r.Phase == orchestrator.Ready {

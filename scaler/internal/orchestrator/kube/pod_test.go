@@ -119,8 +119,8 @@ func TestPodPhase(t *testing.T) {
 			if got.Unschedulable != test.wantUnschedulable {
 				t.Errorf("Unschedulable = %v, want %v", got.Unschedulable, test.wantUnschedulable)
 			}
-			if got.NotReadyReason != test.wantDetail {
-				t.Errorf("NotReadyReason = %q, want %q", got.NotReadyReason, test.wantDetail)
+			if got.Detail != test.wantDetail {
+				t.Errorf("NotReadyReason = %q, want %q", got.Detail, test.wantDetail)
 			}
 		})
 	}
@@ -129,8 +129,8 @@ func TestPodPhase(t *testing.T) {
 func TestContainerRestartChangesInstance(t *testing.T) {
 	t.Parallel()
 	restarted := podtest.New(func(p *corev1.Pod) { p.Status.ContainerStatuses[0].RestartCount = 1 })
-	if a, b := replicaFromPodWithoutHints(podtest.New()).IncarnationID,
-		replicaFromPodWithoutHints(restarted).IncarnationID; a == b {
+	if a, b := replicaFromPodWithoutHints(podtest.New()).Instance,
+		replicaFromPodWithoutHints(restarted).Instance; a == b {
 		t.Errorf("both instances are %q", a)
 	}
 }
@@ -351,8 +351,8 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 		}
 		got := trimmed.(*corev1.Pod)
 		gotOwner, _ := podOwner(got)
-		if r := replicaFromPodWithoutHints(got); r.Phase != want.Phase || r.NotReadyReason != want.NotReadyReason ||
-			r.IncarnationID != want.IncarnationID ||
+		if r := replicaFromPodWithoutHints(got); r.Phase != want.Phase || r.Detail != want.Detail ||
+			r.Instance != want.Instance ||
 			!reflect.DeepEqual(r.ReadinessProbe, want.ReadinessProbe) || !reflect.DeepEqual(r.StartupProbe, want.StartupProbe) ||
 			r.WasReady != want.WasReady || gotOwner != wantOwner {
 			t.Errorf("%s: %+v, want %+v", name, r, want)

@@ -25,7 +25,7 @@ func setCause(r *orchestrator.Replica, pod *corev1.Pod, container *corev1.Contai
 	case status == nil:
 	case status.State.Terminated != nil:
 		r.Cause = podinfo.CauseOfExit(status.State.Terminated)
-		r.NotReadyReason += podinfo.DescribeTermination(status.State.Terminated)
+		r.Detail += podinfo.DescribeTermination(status.State.Terminated)
 	case status.State.Running != nil && !hasOtherReadinessConditions(pod, container):
 		r.Cause = causeOfProbe(container, status)
 	}
@@ -67,7 +67,7 @@ func flagMissingPort(replicas []orchestrator.Replica) {
 			r.Phase = orchestrator.Pending
 			r.Cause = function.CausePortClosed
 			r.CrashCount = 0
-			r.NotReadyReason = missingPortReason
+			r.Detail = missingPortReason
 		}
 	}
 }

@@ -33,7 +33,7 @@ func RunCauseSuite(t *testing.T, o orchestrator.Orchestrator, impossible ...stri
 	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			want := wantedCauses[name]
-			hasCause := anyReplica(name, func(r orchestrator.Replica) bool { return r.Cause == want && r.NotReadyReason != "" })
+			hasCause := anyReplica(name, func(r orchestrator.Replica) bool { return r.Cause == want && r.Detail != "" })
 			recorder.WaitFor(t, "the cause "+string(want), func(r *Recorder) bool {
 				return slices.ContainsFunc(r.history, hasCause)
 			})

@@ -286,7 +286,7 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		instance := strconv.Itoa(f.instanceCount)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{
 			Name:           name,
-			IncarnationID:  instance,
+			Instance:       instance,
 			Host:           "127.0.0.1",
 			Ports:          []uint32{uint32(40000 + f.instanceCount%20000)},
 			Phase:          orchestrator.Starting,
@@ -305,7 +305,7 @@ func (f *Fake) markReady(name, instance string) {
 		return
 	}
 	for i := range w.Replicas {
-		if w.Replicas[i].IncarnationID == instance {
+		if w.Replicas[i].Instance == instance {
 			w.Replicas = slices.Clone(w.Replicas)
 			w.Replicas[i].Phase, w.Replicas[i].WasReady = orchestrator.Ready, true
 			f.publishWorkload(w)

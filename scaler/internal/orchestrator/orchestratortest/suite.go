@@ -99,7 +99,7 @@ func testWakeStartsReplicas(t *testing.T, fixture Fixture, recorder *Recorder) {
 		return w.Revision == scaled.Revision && w.DesiredReplicas == 2 && countReady(w) == 2
 	})
 	for _, replica := range after.Replicas {
-		if replica.Host == "" || len(replica.Ports) == 0 || replica.IncarnationID == "" || !replica.WasReady {
+		if replica.Host == "" || len(replica.Ports) == 0 || replica.Instance == "" || !replica.WasReady {
 			t.Errorf("a ready replica is incomplete: %+v", replica)
 		}
 	}
