@@ -25,8 +25,13 @@ const maxFollowerRequests = 8
 
 // followerGroup holds the followers of a namespace that has SlimFaas/SleepAll. It is part of a clusterCache.
 type followerGroup struct {
-	byRef map[workloadRef]*follow.Follower
-	built *follow.Namespace // nil after a change
+	sorted []*follow.Follower // by compareFollowers
+	built  *follow.Namespace  // nil after a change
+}
+
+// compareFollowers puts StatefulSets first, and then orders by name.
+func compareFollowers(a, b *follow.Follower) int {
+	return cmp.Or(strings.Compare(b.Kind, a.Kind), strings.Compare(a.Name, b.Name))
 }
 
 // setSleepsAll records whether a namespace has followers, and returns the workloads that this affects.
@@ -36,7 +41,7 @@ func (cluster *clusterCache) setSleepsAll(namespace string, sleepsAll bool) []wo
 	}
 	delete(cluster.followers, namespace)
 	if sleepsAll {
-		cluster.followers[namespace] = &followerGroup{byRef: map[workloadRef]*follow.Follower{}}
+		cluster.followers[namespace] = &followerGroup{}
 	}
 	return cluster.workloadsIn(namespace)
 }
@@ -92,10 +97,18 @@ func (cluster *clusterCache) updateFollower(r workloadRef, sleeping *sleepTracke
 	if group == nil {
 		return
 	}
-	if o := cluster.workloads[r]; cluster.isFollower(o) {
-		group.byRef[r] = cluster.buildFollower(o, sleeping)
-	} else {
-		delete(group.byRef, r)
+	wanted := &follow.Follower{Name: cluster.functionName(r), Kind: r.kind}
+	i, isListed := slices.BinarySearchFunc(group.sorted, wanted, compareFollowers)
+	o := cluster.workloads[r]
+	switch isFollower := cluster.isFollower(o); {
+	case isFollower && isListed:
+		group.sorted[i] = cluster.buildFollower(o, sleeping)
+	case isFollower:
+		group.sorted = slices.Insert(group.sorted, i, cluster.buildFollower(o, sleeping))
+	case isListed:
+		group.sorted = slices.Delete(group.sorted, i, i+1)
+	default:
+		return
 	}
 	cluster.invalidateFollowers(r.namespace)
 }
@@ -105,10 +118,8 @@ func (v *clusterView) updateFollowers() {
 	if v.feed == nil {
 		return // the next listing does it
 	}
-	for _, group := range v.cluster.followers {
-		for r := range group.byRef {
-			v.cluster.updateFollower(r, v.sleeping)
-		}
+	for r := range v.cluster.workloads {
+		v.cluster.updateFollower(r, v.sleeping)
 	}
 	v.notifyOfEnvironments()
 }
@@ -177,9 +188,7 @@ func (cluster *clusterCache) updateJobPod(name objectName, pod *corev1.Pod) {
 }
 
 func (cluster *clusterCache) buildFollowers(namespace string, group *followerGroup) *follow.Namespace {
-	built := &follow.Namespace{Followers: slices.SortedFunc(maps.Values(group.byRef), func(a, b *follow.Follower) int {
-		return cmp.Or(strings.Compare(b.Kind, a.Kind), strings.Compare(a.Name, b.Name))
-	})}
+	built := &follow.Namespace{Followers: slices.Clone(group.sorted)}
 	for pod, job := range cluster.jobByPod {
 		if pod.namespace == namespace {
 			built.Job = max(built.Job, job)

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -183,6 +184,49 @@ func TestFollowerReturnsToItsCount(t *testing.T) {
 	d.view.setLeading(false)
 	if got := followersOf(d)[0]; !got.IsAsleep || got.WakeReplicas != 0 {
 		t.Errorf("before the counts are read: %+v, want it asleep without a count", got)
+	}
+}
+
+// The ConfigMap may have been replaced by an empty one during the sleep.
+func TestLeaderStoresCountsAgainWhenItStops(t *testing.T) {
+	t.Parallel()
+	client, patches := patchRecorder(t, "nothing")
+	d := followingDriver(client)
+	if err := d.SleepFollowers(t.Context(), followersOf(d), "idle", 1); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	d.maintainer.run(ctx, nil)
+	if got, want := patches(), []string{"store 2", "scale to 0", "store 2"}; !slices.Equal(got, want) {
+		t.Errorf("patches = %q, want %q", got, want)
+	}
+}
+
+func TestFollowersStaySorted(t *testing.T) {
+	t.Parallel()
+	d := followingDriver(nil)
+	before := followersOf(d)
+	for _, r := range []workloadRef{
+		{"ns", kindDeployment, "api"},
+		{"ns", kindStatefulSet, "web"},
+		{"ns", kindDeployment, "old"},
+		{"ns", kindDeployment, "api"},
+	} {
+		o := ordinaryDeployment(1, 1)
+		o.workloadRef, o.uid = r, r.key()
+		d.view.cacheAndPublish(o)
+	}
+	d.view.publishWorkloads(d.view.cluster.removeObject(workloadRef{"ns", kindDeployment, "old"}))
+	var got []string
+	for _, f := range followersOf(d) {
+		got = append(got, f.Kind+" "+f.Name)
+	}
+	if want := []string{"StatefulSet web.ns", "Deployment api.ns", "Deployment web.ns"}; !slices.Equal(got, want) {
+		t.Errorf("followers = %q, want %q", got, want)
+	}
+	if got := before[0].Name; got != "web.ns" {
+		t.Errorf("an earlier result has changed to %q, want %q", got, "web.ns")
 	}
 }
 

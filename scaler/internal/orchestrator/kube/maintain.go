@@ -69,6 +69,18 @@ func (m *maintainer) saveRecords(ctx context.Context) (err error) {
 	return err
 }
 
+// markFollowersUnsaved makes the next save write the followers' records again. Replacing the ConfigMap, as
+// `kubectl replace` does, empties it, and the next leader would leave those followers at zero.
+func (m *maintainer) markFollowersUnsaved() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for uid, record := range m.stored {
+		if record.IsFollower {
+			m.stored[uid] = sleepRecord{}
+		}
+	}
+}
+
 // run scales workloads back up that SlimFaas had scaled to zero and that have since stopped being functions, until ctx
 // is done. To know which those are, it saves a sleep record for each workload that it scales to zero in a ConfigMap. It
 // also records warning Events.
@@ -106,8 +118,10 @@ func (m *maintainer) run(ctx context.Context, mustStayAtZero func(name, namespac
 		case <-retryTimer:
 		case <-repeatTicker.C:
 			m.view.repeatWarnings()
+			m.markFollowersUnsaved()
 		}
 	}
+	m.markFollowersUnsaved()
 	if err := m.saveRecords(context.WithoutCancel(ctx)); err != nil && !errors.Is(err, errRecordsNotLoaded) {
 		m.log.Warn("sleep records not saved for the next leader", "err", err)
 	}
