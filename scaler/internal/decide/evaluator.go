@@ -221,17 +221,20 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 				continue
 			}
 			dependencyNeed := ev.needs[name]
+			// Merely being awake must not count within a cycle, or the members would keep each other awake forever.
+			// Nor must it keep a dependency at its active minimum that goes on running at a lower one.
+			spec := ev.byName[name].Spec
+			idlesAtLowerMinimum := spec.ReplicasMin > 0 && spec.ReplicasMin < spec.ActiveReplicas()
+			followsOnlyActivity := idlesAtLowerMinimum || slices.Contains(ev.cycles[f.Name], name)
 			switch {
-			// Within a cycle, merely being awake must not keep a dependency awake, or the members would keep
-			// each other awake forever.
-			case slices.Contains(ev.cycles[f.Name], name):
+			case followsOnlyActivity:
 				dependencyNeed.merge(f.Name, directNeeds[f.Name], f.Name+", which depends on it, is active")
 			case directNeeds[f.Name].cause.code == "":
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is awake")
 			default:
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is active")
 			}
-			if f.ExistingReplicas > 0 && !slices.Contains(ev.cycles[f.Name], name) {
+			if f.ExistingReplicas > 0 && !followsOnlyActivity {
 				dependencyNeed.dependentWithReplicas = f.Name
 			}
 			ev.needs[name] = dependencyNeed

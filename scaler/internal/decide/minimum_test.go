@@ -25,6 +25,16 @@ func TestActiveFunctionIsRaisedToItsActiveMinimum(t *testing.T) {
 		"it has only become ready":  {func(api, _, _ *decide.Function) { api.ReadySince = recently }, 1},
 		"a dependent was called":    {func(_, web, _ *decide.Function) { called(web) }, 3},
 		"a dependent is only awake": {func(_, web, _ *decide.Function) { web.DesiredReplicas = 1 }, 1},
+		"it was raised, and a dependent is only awake": {func(api, web, _ *decide.Function) {
+			api.DesiredReplicas = 3
+			web.DesiredReplicas = 1
+			web.ExistingReplicas = 1
+		}, 1},
+		"it was raised, and a dependent has an open call": {func(api, web, _ *decide.Function) {
+			api.DesiredReplicas = 3
+			web.DesiredReplicas = 1
+			web.OpenCalls.InFlight = 1
+		}, 3},
 		"it has more": {func(api, _, _ *decide.Function) {
 			called(api)
 			api.DesiredReplicas = 4
