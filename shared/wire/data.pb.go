@@ -314,8 +314,8 @@ func (x *DataUpload) GetHash() []byte {
 
 type DataResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answer        *AskResponse           `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`
-	File          *StoredFile            `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"` // the edge reads the body with ReadFile
+	Answer        *AskResponse           `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"` // the HTTP status, header and body to send
+	File          *StoredFile            `protobuf:"bytes,2,opt,name=file,proto3" json:"file,omitempty"`     // the edge reads the body with ReadFile
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -923,10 +923,10 @@ func (x *DataTags) GetTags() []uint64 {
 // DataKey is an idempotency key.
 type DataKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`   // a hash of the key and its scope
-	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"` // the hash of the request
-	EndUnixMs     int64                  `protobuf:"varint,3,opt,name=end_unix_ms,json=endUnixMs,proto3" json:"end_unix_ms,omitempty"`
-	MaxKeys       uint64                 `protobuf:"varint,4,opt,name=max_keys,json=maxKeys,proto3" json:"max_keys,omitempty"` // 0: no limit
+	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`                           // a hash of the key and its scope
+	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`                         // the hash of the request
+	EndUnixMs     int64                  `protobuf:"varint,3,opt,name=end_unix_ms,json=endUnixMs,proto3" json:"end_unix_ms,omitempty"` // when the key expires
+	MaxKeys       uint64                 `protobuf:"varint,4,opt,name=max_keys,json=maxKeys,proto3" json:"max_keys,omitempty"`         // 0: no limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

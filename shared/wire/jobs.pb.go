@@ -741,7 +741,7 @@ func (x *JobPut) GetKey() []byte {
 }
 
 // JobNeighbor describes a caller that is internal only in some namespaces, such as a replica or a job run there. It is
-// an external caller for jobs in other namespaces. Older edges omit it, which makes the caller internal for every job.
+// an external caller for jobs in other namespaces. Without it, the caller is internal for every job.
 type JobNeighbor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Namespaces    []string               `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
@@ -879,7 +879,7 @@ type JobFire struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Schedule      []byte                 `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	InstantUnixMs int64                  `protobuf:"varint,3,opt,name=instant_unix_ms,json=instantUnixMs,proto3" json:"instant_unix_ms,omitempty"`
+	InstantUnixMs int64                  `protobuf:"varint,3,opt,name=instant_unix_ms,json=instantUnixMs,proto3" json:"instant_unix_ms,omitempty"`      // the due time
 	Run           *JobSubmit             `protobuf:"bytes,4,opt,name=run,proto3" json:"run,omitempty"`                                                  // only its ID; the queue's leader fills in the rest from the schedule
 	Concurrency   JobConcurrency         `protobuf:"varint,5,opt,name=concurrency,proto3,enum=slimfaas.v1.JobConcurrency" json:"concurrency,omitempty"` // written by the queue's leader
 	Callback      *JobCallback           `protobuf:"bytes,6,opt,name=callback,proto3" json:"callback,omitempty"`                                        // as in JobCancel, for the previous run if this one replaces it
@@ -1486,8 +1486,8 @@ func (x *JobBegin) GetEpoch() uint64 {
 type JobReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Run           *JobRun                `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"` // id, state, begun_unix_ms, ended_unix_ms, attempts, exit_code, detail, output
-	Callback      *JobCallback           `protobuf:"bytes,3,opt,name=callback,proto3" json:"callback,omitempty"`
+	Run           *JobRun                `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`           // id, state, begun_unix_ms, ended_unix_ms, attempts, exit_code, detail, output
+	Callback      *JobCallback           `protobuf:"bytes,3,opt,name=callback,proto3" json:"callback,omitempty"` // as in JobCancel
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

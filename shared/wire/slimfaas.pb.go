@@ -1256,8 +1256,8 @@ type Op_OrderedPublish struct {
 }
 
 type Op_ReadData struct {
-	// read_data is a GET of a value, without a wait. If its result has no data, the value is too large for a batch or
-	// the leader is older, and the edge calls ReadData.
+	// read_data is a GET of a value, without a wait. If its result has no data, the value is too large for a batch,
+	// and the edge calls ReadData.
 	ReadData *DataRequest `protobuf:"bytes,70,opt,name=read_data,json=readData,proto3,oneof"`
 }
 
@@ -1496,7 +1496,7 @@ type Accept struct {
 	Caller []byte `protobuf:"bytes,15,opt,name=caller,proto3" json:"caller,omitempty"`
 	// workload is FunctionRecord.workload in the edge's table, which may differ from the queue's for a moment.
 	Workload string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
-	// attributes is an encoded CallAttributes. It is not stored while a queue node runs an older release.
+	// attributes is an encoded CallAttributes.
 	Attributes []byte `protobuf:"bytes,17,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	// form_hash is like request_hash, but leaves out the boundary of a multipart body. It replaces request_hash, unless
 	// the key is already stored with that.
@@ -2785,7 +2785,7 @@ type Hello struct {
 	Incarnation string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Address     string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	Capacity    *Capacity              `protobuf:"bytes,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
-	Held        []*Held                `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`
+	Held        []*Held                `protobuf:"bytes,5,rep,name=held,proto3" json:"held,omitempty"`   // the attempts that the edge still has from earlier streams
 	Slots       *SlotReport            `protobuf:"bytes,6,opt,name=slots,proto3" json:"slots,omitempty"` // for every function for which the edge holds or wants slots
 	// supports_streams is always true. Without it, the leader of an older release gives the edge no stream message.
 	SupportsStreams bool `protobuf:"varint,7,opt,name=supports_streams,json=supportsStreams,proto3" json:"supports_streams,omitempty"`
@@ -3115,9 +3115,9 @@ type Grant struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Function   string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
-	Fence      uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`
+	Fence      uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"` // the fencing token that identifies the attempt
 	Replica    string                 `protobuf:"bytes,4,opt,name=replica,proto3" json:"replica,omitempty"`
-	DeadlineMs uint64                 `protobuf:"varint,5,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // from receipt
+	DeadlineMs uint64                 `protobuf:"varint,5,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"` // the attempt's timeout, from receipt
 	TryNumber  uint32                 `protobuf:"varint,6,opt,name=try_number,json=tryNumber,proto3" json:"try_number,omitempty"`    // 1 is the first
 	MaxTries   uint32                 `protobuf:"varint,7,opt,name=max_tries,json=maxTries,proto3" json:"max_tries,omitempty"`
 	Payload    []byte                 `protobuf:"bytes,8,opt,name=payload,proto3" json:"payload,omitempty"`
@@ -9051,9 +9051,9 @@ func (x *PortError) GetAgeMs() uint64 {
 type FunctionLoad struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	InFlight      uint32                 `protobuf:"varint,2,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"` // sync calls
-	Streams       uint32                 `protobuf:"varint,3,opt,name=streams,proto3" json:"streams,omitempty"`                   // of those, with response headers sent and still open, and upgraded connections
-	Parked        uint32                 `protobuf:"varint,4,opt,name=parked,proto3" json:"parked,omitempty"`
+	InFlight      uint32                 `protobuf:"varint,2,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`                  // sync calls
+	Streams       uint32                 `protobuf:"varint,3,opt,name=streams,proto3" json:"streams,omitempty"`                                    // of those, with response headers sent and still open, and upgraded connections
+	Parked        uint32                 `protobuf:"varint,4,opt,name=parked,proto3" json:"parked,omitempty"`                                      // pending requests, which wait for a replica
 	Deliveries    uint32                 `protobuf:"varint,5,opt,name=deliveries,proto3" json:"deliveries,omitempty"`                              // async attempts and event calls in progress
 	HasBeenActive bool                   `protobuf:"varint,6,opt,name=has_been_active,json=hasBeenActive,proto3" json:"has_been_active,omitempty"` // age_ms is valid
 	AgeMs         uint64                 `protobuf:"varint,7,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`                           // since the last call of any kind finished
@@ -10799,7 +10799,7 @@ type FunctionDemand struct {
 	Function    string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
 	Queued      uint64                 `protobuf:"varint,2,opt,name=queued,proto3" json:"queued,omitempty"`
 	Running     uint64                 `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
-	Awaiting    uint64                 `protobuf:"varint,4,opt,name=awaiting,proto3" json:"awaiting,omitempty"`
+	Awaiting    uint64                 `protobuf:"varint,4,opt,name=awaiting,proto3" json:"awaiting,omitempty"` // the function responded with 202, and has yet to report the result
 	Waiting     uint64                 `protobuf:"varint,5,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	HasNextTry  bool                   `protobuf:"varint,6,opt,name=has_next_try,json=hasNextTry,proto3" json:"has_next_try,omitempty"`
 	NextTryInMs uint64                 `protobuf:"varint,7,opt,name=next_try_in_ms,json=nextTryInMs,proto3" json:"next_try_in_ms,omitempty"` // until the earliest waiting call is due; 0 if it is due now

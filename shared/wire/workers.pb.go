@@ -856,10 +856,10 @@ func (x *AwaitWorkerStreamsResponse) GetRetryReason() string {
 type WorkerCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	EndedSessions []uint64               `protobuf:"varint,1,rep,packed,name=ended_sessions,json=endedSessions,proto3" json:"ended_sessions,omitempty"` // their workers leave
-	Leaves        []string               `protobuf:"bytes,2,rep,name=leaves,proto3" json:"leaves,omitempty"`
-	Forget        []string               `protobuf:"bytes,3,rep,name=forget,proto3" json:"forget,omitempty"` // functions to delete, unless they have workers
+	Leaves        []string               `protobuf:"bytes,2,rep,name=leaves,proto3" json:"leaves,omitempty"`                                            // IDs of the workers that have disconnected
+	Forget        []string               `protobuf:"bytes,3,rep,name=forget,proto3" json:"forget,omitempty"`                                            // functions to delete, unless they have workers
 	Join          *WorkerJoin            `protobuf:"bytes,4,opt,name=join,proto3" json:"join,omitempty"`
-	Succeeded     *EndWorkerCallRequest  `protobuf:"bytes,5,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	Succeeded     *EndWorkerCallRequest  `protobuf:"bytes,5,opt,name=succeeded,proto3" json:"succeeded,omitempty"`          // an async call that a worker has completed
 	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // how long a function outlives its last worker
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -191,8 +191,8 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 		{"log level", "cluster: {nodeLogLevel: loud}\n", "nodeLogLevel: must be one of"},
 		{"invalid state mode", "state: {mode: maybe}\n", "state.mode: must be persistent or ephemeral"},
 		{"port out of range", "cluster: {entrypointPort: 70000}\n", "entrypointPort: must be a whole number 1–65535"},
-		// The entry port, 30021 by default, is where the first edge (reverse proxy), edge-0, accepts calls.
-		// "Live page" is the message's term for the dashboard.
+		// The entry port, 30021 by default, is where the first edge, edge-0, accepts calls. "Live page" is the
+		// message's term for the dashboard.
 		{"dashboard on the entry port", "cluster: {pagePort: 30021}\n", "the dashboard of edge-0 is already used by edge-0"},
 		{"port of last edge exceeds 65535", "cluster: {entrypointPort: 65535, edges: 2}\n",
 			"port 65536 for edge-1 is above 65535"},

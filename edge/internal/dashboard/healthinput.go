@@ -40,7 +40,6 @@ func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandRepo
 			ClockSkew:        time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
-	// FullDataStore is set only if the store behind /data has run out of space.
 	if store := queueStats.GetFullDataStore(); store != nil {
 		input.FullStore = &health.FullStore{
 			CapacityBytes: store.GetCapacityBytes(),

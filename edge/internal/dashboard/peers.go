@@ -21,7 +21,7 @@ const (
 // peerLoads is safe for concurrent use.
 type peerLoads struct {
 	mu    sync.Mutex
-	edges map[string]*peerEdge // by incarnation, the ID that an edge gets each time that it starts
+	edges map[string]*peerEdge // by incarnation
 }
 
 // peerEdge is the known load of one other edge.
@@ -65,7 +65,6 @@ func (p *peerLoads) applyReport(now time.Time, report *wire.LoadReport) {
 	edge.lastSequence = report.GetSequence()
 	for _, load := range report.GetFunctions() {
 		reported := edge.loadsByFunction[load.GetFunction()]
-		// ReadAtUs is the time at which that edge read its counters.
 		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond
 		if reported == nil {
 			reported = &reportedLoad{}

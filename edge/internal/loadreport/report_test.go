@@ -209,7 +209,6 @@ func TestReports(t *testing.T) {
 			fx := startReporter(t)
 			f := fx.tracker.Function("fib")
 			endPending := f.BeginPending()
-			// Parked is the number of pending requests.
 			if got := fx.bus.takeReports(); len(got) != 1 || got[0].Functions[0].Parked != 1 || fx.tracker.ActiveCount() != 1 {
 				t.Fatalf("pending request not reported: %v", got)
 			}

@@ -180,8 +180,6 @@ func equalSlots(a, b []*wire.Slots) bool {
 func (f *Function) slotUsage() (pools []*wire.Slots) {
 	functionLimit, replicaLimit := f.syncLimits()
 	pendingRequests := f.load.Pending()
-	// addPool reports one pool. Held is the number of slots that other edges cannot use, and Wanted is the
-	// number that this edge could use now.
 	addPool := func(replica, instance string, pool *slotPool, limit int, acceptsCalls bool) {
 		if limit <= 0 || !acceptsCalls {
 			pool.granted.Store(0)

@@ -53,9 +53,8 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 		Namespace:     c.identity.Namespace,
 		Specification: function.Encode(r.Spec),
 		Fingerprint:   r.Fingerprint,
-		// Holder is the party whose quota of function names this name counts against.
-		Holder:       c.identity.nameQuotaOwner(isExternal),
-		ListsStreams: true,
+		Holder:        c.identity.nameQuotaOwner(isExternal),
+		ListsStreams:  true,
 	}
 	c.hasStreams = len(r.Spec.SubscribeStreams) > 0
 	c.maxCalls = r.Spec.NumberParallelRequestPerPod
@@ -294,7 +293,6 @@ func (h *Hub) sendBatch(ctx context.Context, change *wire.ChangeWorkersRequest) 
 	}
 	change.Session = session
 	for _, j := range change.GetJoins() {
-		// Edge is the address at which other edges reach the worker through this one.
 		j.Worker.Edge = address
 	}
 	return h.Queue.ChangeWorkers(ctx, change)
@@ -307,7 +305,6 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	if c.phase >= phaseDraining {
 		return nil
 	}
-	// Silent means that the worker gets events, but no new calls.
 	return &wire.WorkerJoin{
 		Function: c.function,
 		Naming:   &wire.WorkerNaming{Environment: c.identity.Environment},

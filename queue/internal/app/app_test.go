@@ -26,8 +26,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// cluster is a set of in-process queue nodes with real Raft, disks, message bus and RPC. There is no scaler
-// to publish the function table (each function's settings and replicas), so tests fill it directly.
+// cluster is a set of in-process queue nodes with real Raft, disks, message bus and RPC. There is no scaler to publish
+// the function table, so tests fill it directly.
 //
 // Most tests run it under testkit.Simulate. There the network and the disk take no time, and the nodes' bus servers
 // have no routes to each other.
@@ -55,8 +55,6 @@ func newCluster(t *testing.T, size int, configure ...func(*Config)) *cluster {
 	c := &cluster{t: t, secretsDir: t.TempDir(), tokens: map[string]string{}}
 	c.writeSecrets()
 	for i := range size {
-		// RoutesAddress is where the nodes' message bus servers connect to each other. BusAddress is for the
-		// bus's clients.
 		addresses := testkit.FreeAddresses(t, 3)
 		c.members = append(c.members, Member{
 			Name:          "queue-" + string(rune('0'+i)),
@@ -227,7 +225,6 @@ func (c *cluster) putFunction(name string, configure func(*function.Specificatio
 
 // clientAs returns a client for node that authenticates as role.
 func (c *cluster) clientAs(role string, node *testNode) wireconnect.QueueServiceClient {
-	// Addr returns the addresses of the API listener and the admin listener.
 	address, _ := node.Addr()
 	return wireconnect.NewQueueServiceClient(c.newHTTPClient(), "http://"+address.String(),
 		connect.WithInterceptors(bearerToken(c.tokens[role])))
@@ -329,9 +326,9 @@ func (c *cluster) waitForFinalState(
 	return call
 }
 
-// fakeEdge stands in for an edge (the reverse proxy) on the stream that delivers async calls. It receives
-// grants and sends back results. A grant tells the edge to make one attempt of a call, and its fence (fencing
-// token) identifies that attempt. DeliverUp is any message to the queue, and DeliverDown any message from it.
+// fakeEdge stands in for an edge on the stream that delivers async calls. It receives grants and sends back results. A
+// grant tells the edge to make one attempt of a call, and its fence (fencing token) identifies that attempt. DeliverUp
+// is any message to the queue, and DeliverDown any message from it.
 type fakeEdge struct {
 	c        *cluster
 	sendMu   sync.Mutex

@@ -31,15 +31,14 @@ func (c *cluster) stopNode(node *testNode) {
 	node.shutdown(c.t)
 }
 
-// A grant assigns one attempt of an async call to an edge, the proxy process that sends the call to a
-// replica. After a leader change, the edge reconnects and lists the attempts that it is still running.
+// A grant assigns one attempt of an async call to an edge. After a leader change, the edge reconnects and lists the
+// attempts that it is still running.
 func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		// The cluster has three queue nodes, and function "f" has one ready replica, "f-0".
 		c := newCluster(t, 3)
 		c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 4 }, "f-0")
-		// The arguments are the edge's name, its incarnation (which identifies one run of the process), and how
-		// many attempts it can run at once.
+		// The arguments are the edge's name, its incarnation, and how many attempts it can run at once.
 		oldLeader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
 		client := c.clientAs("edge", oldLeader)
 		ids := [][]byte{c.submitCall(client, "f"), c.submitCall(client, "f"), c.submitCall(client, "f")}
@@ -55,13 +54,11 @@ func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 				break
 			}
 		}
-		// wire.Held names an attempt that the edge is still running, by call ID and fencing token.
 		newLeader, reconnectedEdge := c.attachEdgeToLeader("edge-0", "a", 10, &wire.Held{
 			Id:    runningGrant.GetId(),
 			Fence: runningGrant.GetFence(),
 		})
 		client = c.clientAs("edge", newLeader)
-		// welcome is the leader's first message on the edge's stream.
 		if reconnectedEdge.welcome.GetSession() != edge.welcome.GetSession() {
 			t.Fatalf("session %d, was %d", reconnectedEdge.welcome.GetSession(), edge.welcome.GetSession())
 		}
@@ -109,7 +106,6 @@ func TestSessionExpiresUnlessEdgeReconnectsToNewLeader(t *testing.T) {
 		}
 		// The new leader restarts the timer in full.
 		expectElapsed(t, "the end of the session", leaderStoppedAt, wire.EdgeSessionTTL)
-		// Facts returns the sessions, locks and scale overrides in the replicated state.
 		facts, err := c.clientAs("scaler", newLeader).Facts(t.Context(), connect.NewRequest(&wire.CoordinationRequest{}))
 		if err != nil {
 			t.Fatal(err)
@@ -223,8 +219,6 @@ func TestScalerLockFailover(t *testing.T) {
 		if heartbeat(sessionA).GetCode() != wire.Code_CODE_OK || heartbeat(sessionB+1000).GetCode() != wire.Code_CODE_STALE {
 			t.Fatal("heartbeats")
 		}
-		// LockTaken means that another session holds the lock, and NoDemand that no function has unfinished
-		// calls.
 		if first := heartbeat(sessionB); first.GetLockTaken() || !first.GetNoDemand() {
 			t.Errorf("without a holder and without calls, a heartbeat says %v", first)
 		}
@@ -364,8 +358,6 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 			t.Fatal(err)
 		}
 		m := resp.Msg
-		// Overrides holds the replica counts set with SetScale, and History the time of each function's last
-		// recorded activity.
 		if len(m.GetOverrides()) != 1 || m.GetOverrides()[0].GetReplicas() != 3 || len(m.GetHistory()) != 1 {
 			t.Fatalf("facts = %v, want one override to 3 replicas and one history entry", m)
 		}

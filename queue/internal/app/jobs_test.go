@@ -209,8 +209,6 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 		// Each element describes one response: how many runs it lists, and how many of those come with their
 		// request body. A response ends at the run whose body brings it to the size limit, which is the ninth.
 		for _, want := range []struct{ runs, requests int }{{9, 9}, {runCount, 3}, {runCount, 0}} {
-			// Queued is the maximum number of queued runs to list per job. Read names the runs whose request
-			// bodies the scaler already has; they are listed without them.
 			resp, err := clientAs("scaler").Work(t.Context(),
 				connect.NewRequest(&wire.JobWorkRequest{Queued: 100, CachedRuns: receivedRunIDs}))
 			if err != nil {

@@ -14,10 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// These tests follow an async call from its submission (the Accept operation) to its final state. An edge is
-// the proxy process that delivers calls to a function's replicas, and a grant is the queue's instruction to
-// an edge to make one delivery attempt. clientAs("edge", node) returns a client that authenticates as an
-// edge.
+// These tests follow an async call from its submission (the Accept operation) to its final state. clientAs("edge",
+// node) returns a client that authenticates as an edge.
 
 const (
 	stateWaiting   = wire.CallState_CALL_STATE_WAITING
@@ -121,7 +119,7 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 		client := c.clientAs("edge", leader)
 		// The function f has no retries and one ready replica, f-0.
 		c.putFunction("f", withRetryDelays(), "f-0")
-		// The edge's incarnation (the ID of one process start) is "a", and it accepts 10 attempts at once.
+		// The edge's incarnation is "a", and it accepts 10 attempts at once.
 		edge := c.attachEdge(leader, "edge-0", "a", 10)
 		id := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 60_000 })
 		start := time.Now()
@@ -144,7 +142,7 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 	})
 }
 
-// A dead letter is a call that has failed permanently. Redriving it queues it again, and purging deletes it.
+// Redriving a dead letter queues it again, and purging deletes it.
 func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		c := newCluster(t, 1)
@@ -227,7 +225,6 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 			}
 			return r.Msg
 		}
-		// KeepResultMs is how long the queue stores the function's response, which the protocol calls Answer.
 		storedID := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 60_000 })
 		grant := edge.nextGrant()
 		if !grant.GetKeepResult() {

@@ -14,10 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// kubeQueue is a queue cluster with one fake edge (the proxy that submits and delivers calls). Its function
-// table lists Kubernetes workloads, as published by the scaler (the component that scales them). SlimFaas
-// runs in the namespace "own". A function is named like its workload ("api") while the scaler watches a
-// single namespace, and name.namespace ("api.x") otherwise.
+// kubeQueue is a queue cluster with one fake edge. Its function table lists Kubernetes workloads, as published by the
+// scaler. SlimFaas runs in the namespace "own". A function is named like its workload ("api") while the scaler watches
+// a single namespace, and name.namespace ("api.x") otherwise.
 type kubeQueue struct {
 	*cluster
 	leader *testNode
@@ -36,7 +35,7 @@ func newKubeQueue(t *testing.T, size int, configure ...func(*Config)) *kubeQueue
 }
 
 func (k *kubeQueue) connectEdge() {
-	// The edge has the incarnation (unique ID of its process) "a", and can make 10 attempts at a time.
+	// The edge has the incarnation "a", and can make 10 attempts at a time.
 	k.leader, k.edge = k.attachEdgeToLeader("edge-0", "a", 10)
 	k.client = k.clientAs("edge", k.leader)
 }
@@ -279,9 +278,8 @@ func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	})
 }
 
-// A worker is a client that connects to an edge and registers as a function. It is refused if it asks for a
-// workload's function name ("blog.y"), or for the short name ("api", "shop") of a workload in the home
-// namespace (x) or in SlimFaas's own namespace.
+// A worker is refused if it asks for a workload's function name ("blog.y"), or for the short name ("api", "shop") of a
+// workload in the home namespace (x) or in SlimFaas's own namespace.
 func TestWorkerCannotTakeShortName(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		k := newKubeQueue(t, 1)

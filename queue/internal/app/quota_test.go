@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The origins of a call, as the edge (the proxy that submits it) classifies them. External callers are those
-// that are neither internal nor have an API key. They all share one quota.
+// The origins of a call, as the edge classifies them. External callers are those that are neither internal nor have an
+// API key. They all share one quota.
 const (
 	externalCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
 	apiKeyCaller   = wire.CallerKind_CALLER_KIND_KEY
@@ -56,7 +56,7 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 			wire.Reason_REASON_OUTSIDE)
 		expectResult("internal call", submit("f0", internalCaller), wire.Code_CODE_OK, 0)
 		expectResult("call with an API key", submit("f1", apiKeyCaller), wire.Code_CODE_OK, 0)
-		// Older edges send no caller kind (0), which counts as internal.
+		// A missing caller kind (0) counts as internal.
 		expectResult("call from an edge of the previous release", submit("f2", 0), wire.Code_CODE_OK, 0)
 
 		restarted := c.nodes[0]
@@ -163,8 +163,8 @@ func (b *syncBuffer) String() string {
 	return b.text.String()
 }
 
-// Dead letters are calls that have failed permanently. An earlier release may have stored a million of them,
-// all for one function, for up to 7 days. After an upgrade, the default limits must not delete them.
+// An earlier release may have stored a million dead letters, all for one function, for up to 7 days. After an upgrade,
+// the default limits must not delete them.
 func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	t.Parallel()
 	var c Config

@@ -41,7 +41,6 @@ func (s *Service) PrepareWrite(
 }
 
 func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, error) {
-	// A table is one of the three collections of the API: sets, hashsets or files.
 	if err := r.checkTable(); err != nil {
 		return nil, err
 	}
@@ -83,8 +82,8 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	return prepared, err
 }
 
-// serveDryRun responds with whether a write would be accepted, so that an edge (the
-// reverse proxy) can ask before it uploads the parts of a large file.
+// serveDryRun responds with whether a write would be accepted, so that an edge can ask before it uploads the parts of a
+// large file.
 func (r *dataRequest) serveDryRun(readBarrier func() error) error {
 	if err := readBarrier(); err != nil {
 		return err
@@ -119,7 +118,6 @@ func (w *PreparedWrite) Response(result fsm.Result) *wire.DataResponse {
 
 // writeSuccess responds to a successful write. idOrValue is the item's ID, or the new value of a counter.
 func (r *dataRequest) writeSuccess(idOrValue string) {
-	// GetCount returns the name of a counter operation, such as "incr", or "" for other writes.
 	counterOp := r.GetCount()
 	if by := r.query["by"]; (counterOp == "incr" || counterOp == "decr") && by != "" && by != "1" {
 		// incr and decr ignore the query parameter "by", as in SlimFaas for .NET, whose clients must keep

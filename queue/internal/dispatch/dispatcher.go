@@ -49,11 +49,10 @@ type RaftNode interface {
 	Term() uint64
 }
 
-// Table is this node's copy of the function table, the list of deployed functions with their settings and
-// replicas. Its methods do not block.
+// Table is this node's copy of the function table. Its methods do not block.
 type Table interface {
-	// Function looks up a function by its stored name, the name under which the queue stores its calls.
-	// Depending on the function's namespace, that may differ from its name in the table (see package naming).
+	// Function looks up a function by its stored name. Depending on the function's namespace, that may differ from its
+	// name in the table (see package naming).
 	Function(storedName string) (Function, bool)
 	// ByTableName looks up a function by the name that edges use, which is its key in the function table. For
 	// a function that is in the table, this is the same as its public name.
@@ -367,8 +366,7 @@ func (d *Dispatcher) publish(subject string, m proto.Message) {
 	}
 }
 
-// Heartbeat keeps a scaler's session alive. live is false if the session has ended or belongs to another
-// incarnation (another run of the scaler's process).
+// Heartbeat keeps a scaler's session alive. live is false if the session has ended or belongs to another incarnation.
 func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

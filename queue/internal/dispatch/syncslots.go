@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxPoolsPerReport is the maximum number of pools that are read from one report of an edge (a proxy). A
-	// pool is the set of slots that the edges share under one concurrency limit, either that of a function or
-	// that of one of its replicas. A slot allows one call at a time.
+	// maxPoolsPerReport is the maximum number of pools that are read from one report of an edge. A pool is the set of
+	// slots that the edges share under one concurrency limit, either that of a function or that of one of its replicas.
+	// A slot allows one call at a time.
 	maxPoolsPerReport = 8192
 	// maxTotalPools is the maximum number of pools that an assigner tracks. No slots are granted for further
 	// pools.
@@ -26,9 +26,8 @@ type poolKey struct{ replica, instance string }
 
 func functionPoolLast(a, b poolKey) int { return cmp.Compare(b.replica, a.replica) }
 
-// syncSlots tracks how many concurrent sync calls (requests whose caller waits for the response) each edge
-// may make to functions that have a concurrency limit. An edge is a reverse proxy instance, and its session
-// is its registration with the queue, which expires unless it is renewed.
+// syncSlots tracks how many concurrent sync calls (requests whose caller waits for the response) each edge may make to
+// functions that have a concurrency limit.
 //
 // This state is not replicated. Instead, each edge reports the slots that it holds to a new leader, which
 // grants none until every edge has reported or lost its session.
@@ -170,15 +169,14 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 		return
 	}
 	a.syncSlots.version++
-	// A SlotOrder is a slot assignment: it tells an edge its new number of slots in each listed pool.
 	assignmentsBySession := map[uint64]*wire.SlotOrder{}
 	for _, name := range functions {
 		pools := a.syncSlots.poolsByFunction[name]
 		if len(pools) == 0 {
 			continue
 		}
-		// Edges report a function under its name in the function table (the list of deployed functions),
-		// which may differ from the name under which its calls are stored.
+		// Edges report a function under its name in the function table, which may differ from the name under which its
+		// calls are stored.
 		f, isInTable := a.lookupByTableName(name)
 		if !isInTable || f.Spec == nil {
 			continue // the limits are unknown or the function was deleted, so the edges keep their slots
@@ -220,7 +218,6 @@ func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
 		}
 	}
 	for id, assignment := range assignmentsBySession {
-		// DeliverDown is the envelope for messages from the queue to an edge.
 		a.sessions[id].send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: assignment}}})
 	}
 }

@@ -17,7 +17,7 @@ func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 	s.NumberParallelRequestSync = functionLimit
 	s.NumberParallelRequestPerPodSync = replicaLimit
 	fx.functions[name] = Function{Name: name, Spec: s}
-	// The assigner is the leader's scheduler. true means that the function is in the function table.
+	// true means that the function is in the function table.
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
@@ -27,7 +27,6 @@ func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	p := &wire.Slots{Replica: replica, Held: held, Wanted: wanted}
 	if replica != "" {
-		// Instance tells apart successive processes with the same replica name.
 		p.Instance = "incarnation-1"
 	}
 	return p
@@ -69,7 +68,6 @@ func TestSyncSlotsFollowConfiguredLimits(t *testing.T) {
 	// 10 is the edge's capacity for async calls, which plays no part in these tests.
 	edge := fx.connectEdge("edge-0", 10)
 	fx.takeSlotGrants(edge)
-	// DeliverUp is the envelope for messages from an edge to the queue.
 	fx.assigner.handleMessage(edge, &wire.DeliverUp{
 		Up: &wire.DeliverUp_Slots{Slots: slotReport(0, "f", poolReport("", 0, 9), poolReport("f-0", 0, 9))},
 	}, fx.now)

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maxUnfinishedRuns limits the unfinished runs of all jobs together. A run is one execution of a job.
+	// maxUnfinishedRuns limits the unfinished runs of all jobs together.
 	maxUnfinishedRuns = 500_000
 	// maxListedRuns is the largest limit that a caller may set instead of job.ListedRuns.
 	maxListedRuns = 10_000
@@ -44,7 +44,6 @@ func (s *Service) Admit(ctx context.Context, change *wire.JobChange) (refusal *w
 	case *wire.JobChange_Submit:
 		return s.admitRunSubmission(change.Submit), nil
 	case *wire.JobChange_Cancel:
-		// principalOf returns the caller on whose behalf the edge sent the request.
 		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), s.principalOf(change.Cancel)) {
 			return refusalf(wire.Code_CODE_NOT_FOUND, "job run not found"), nil
 		}
@@ -149,9 +148,8 @@ func (s *Service) jobCatalog() (catalog *wire.JobConfigure) {
 	return catalog
 }
 
-// AwaitCatalog waits up to a second for a scaler to publish the job configurations. In a new installation,
-// edges accept requests as soon as they have the function table (the list of deployed functions), which the
-// scaler publishes just before the jobs.
+// AwaitCatalog waits up to a second for a scaler to publish the job configurations. In a new installation, edges accept
+// requests as soon as they have the function table, which the scaler publishes just before the jobs.
 func (s *Service) AwaitCatalog(ctx context.Context) {
 	const timeout, interval = time.Second, 10 * time.Millisecond
 	for startedAt := time.Now(); s.jobCatalog() == nil && time.Since(startedAt) < timeout && notify.Sleep(ctx, interval); {

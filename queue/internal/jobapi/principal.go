@@ -8,9 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// principal is the caller of a request about jobs (tasks that run to completion), as identified by the edge
-// (proxy) that received it. The kind CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY
-// an external caller with an API key. All other kinds count as internal.
+// principal is the caller of a request about jobs (tasks that run to completion), as identified by the edge that
+// received it. The kind CALLER_KIND_OUTSIDE is an anonymous external caller, and CALLER_KIND_KEY an external caller
+// with an API key. All other kinds count as internal.
 type principal struct {
 	kind wire.CallerKind
 	// namespaceScope is set for a caller that is internal only in some Kubernetes namespaces, such as a

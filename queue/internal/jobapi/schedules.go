@@ -337,7 +337,7 @@ func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedu
 		if err != nil {
 			sched.Problem = err.Error()
 		}
-		// Since is the schedule's start time. It is shown only while it lies in the future.
+		// The start time is shown only while it lies in the future.
 		schedule.Since = ""
 		if sched.GetLastUnixMs() > time.Now().UnixMilli() {
 			schedule.Since = time.UnixMilli(sched.GetLastUnixMs()).UTC().Format(time.RFC3339)

@@ -14,10 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Work is a read-only query from the scaler, the component that starts jobs (of several scalers, only the
-// elected one does). It returns the schedules and the runs (executions of jobs) that the scaler must act on:
-// the runs that it requests by ID, active runs that it does not know, and the next queued runs of each job,
-// up to the number in the request's Queued field.
+// Work is a read-only query from the scaler. It returns the schedules and the runs (executions of jobs) that the scaler
+// must act on: the runs that it requests by ID, active runs that it does not know, and the next queued runs of each
+// job, up to the number in the request's Queued field.
 func (s *Service) Work(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	resp := &wire.JobWorkResponse{NowUnixMs: time.Now().UnixMilli()}
 	maxQueuedPerJob := int(min(r.GetQueued(), maxQueuedRunsPerJobForScaler))

@@ -106,7 +106,6 @@ func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 	// MaxAttempts is 0 until the call's first attempt. Until then, use the function's current configuration.
 	if maxAttempts == 0 {
 		if e, ok := s.config.Names.Lookup(c.Function); ok {
-			// TimeoutRetries lists the delay before each retry.
 			maxAttempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}
@@ -156,7 +155,6 @@ func (s *Server) GetResult(
 	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.ResponseExpiresUnixMs <= time.Now().UnixMilli() {
 		return connect.NewResponse(resp), nil
 	}
-	// Answer is the protocol's name for the function's stored response.
 	resp.Answer, err = s.config.Node.Payload(call.ResponseSeq)
 	if errors.Is(err, statestore.ErrLost) {
 		return nil, connect.NewError(connect.CodeDataLoss, statestore.ErrLost)

@@ -52,13 +52,11 @@ func (s *Server) Facts(
 			sessionNames[session.ID] = session.Name
 			incarnation := session.Incarnation
 			if role != RoleScaler || session.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
-				// The incarnation, the ID of the session's process, is secret because it allows closing the
-				// session. Only scalers are told the incarnations of edges, which they need to match sessions
-				// with the edges' load reports.
+				// The incarnation is secret because it allows closing the session. Only scalers are told the
+				// incarnations of edges, which they need to match sessions with the edges' load reports.
 				incarnation = ""
 			}
 			resp.Sessions = append(resp.Sessions, &wire.Session{
-				// Vanished is the protocol's name for a session that timed out instead of being closed.
 				Id:          session.ID,
 				Name:        session.Name,
 				Incarnation: incarnation,
@@ -158,10 +156,8 @@ func (s *Server) Heartbeat(
 	if !isLive {
 		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
-	// NoDemand tells the scaler that no function has unfinished calls.
 	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.IsIdle()}
 	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
-	// LockTaken tells the scaler that another scaler holds ScalerLock, and is thus the scalers' leader.
 	s.config.Node.View(func(m *fsm.Machine) {
 		resp.LockTaken = m.CheckAcquireLock(lock).Code == fsm.Conflict
 		if held, ok := m.Lock(wire.ScalerLock); ok && held.Session == r.Msg.GetSession() {

@@ -19,9 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ChangeWorkers registers (joins) and removes (leaves) workers of one edge (a proxy process). A worker is a
-// process that connects to an edge to serve a function, as opposed to a workload, whose replicas the
-// orchestrator runs.
+// ChangeWorkers registers (joins) and removes (leaves) workers of one edge.
 //
 // The response has one verdict per join, which accepts or refuses it. If a join's verdict is left at zero,
 // the worker must retry later, and the response's RetryReason gives the reason.
@@ -197,7 +195,6 @@ func (s *Server) proposeWorkerCommands(
 ) ([]fsm.Result, error) {
 	commands := make([]raftcmd.Command, len(workerCommands))
 	for i, c := range workerCommands {
-		// KeepMs is how long a function outlives its last worker.
 		c.KeepMs = cmp.Or(c.GetKeepMs(), s.config.WorkerFunctionRetention.Milliseconds())
 		body, err := proto.Marshal(c)
 		if err != nil {

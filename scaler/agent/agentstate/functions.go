@@ -12,9 +12,9 @@ import (
 // maxReplicas is the largest replica count that a request may ask for.
 const maxReplicas = 1024
 
-// Functions is the versioned record (the ledger) of what an agent runs: its functions, and the SlimFaas
-// components (edges, queue nodes and scalers). An agent is the process that starts replicas on one machine;
-// scalers watch this record and send it scale requests. A function's state is called a workload.
+// Functions is the versioned record (the ledger) of what an agent runs: its functions, and the SlimFaas components
+// (edges, queue nodes and scalers). Scalers watch this record and send the agent scale requests. A function's state is
+// called a workload.
 type Functions struct {
 	eventLog
 	workloads  map[string]wire.LocalWorkload
@@ -161,7 +161,6 @@ func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error
 		return false, fmt.Errorf("waking %q: %w", request.Function, agentapi.ErrUnknownFunction)
 	case state.DesiredReplicas > 0:
 		return false, nil
-	// IfRevision is the revision that the request expects the function to have; 0 accepts any.
 	case request.IfRevision != 0 && request.IfRevision != state.Revision:
 		return false, revisionConflictError("waking", state, request.IfRevision)
 	}

@@ -39,8 +39,7 @@ func (a *App) watchPauses(ctx context.Context) error {
 		failures = 0
 		paused := a.workloads.Snapshot().PausedKeys()
 		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, savedPauses)) {
-			// bin/local, which runs functions as processes on this machine, reads this list so that it does
-			// not start paused functions itself.
+			// The local supervisor reads this list so that it does not start paused functions itself.
 			err = override.WritePaused(a.LocalStateDir, paused)
 			if err != nil {
 				a.Log.Warn("the local stack may start paused functions", "err", err)

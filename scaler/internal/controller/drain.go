@@ -227,8 +227,7 @@ func (t *leaderTerm) liveEdgeNames() []string {
 	return names
 }
 
-// drainReportLookup returns a function that looks up what an edge has reported about a victim (a replica
-// chosen to stop).
+// drainReportLookup returns a function that looks up what an edge has reported about a victim.
 func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim drain.Victim) drain.Report {
 	return func(edge string, victim drain.Victim) drain.Report {
 		i := slices.IndexFunc(t.queueState.liveEdges, func(e demand.Edge) bool { return e.Name == edge })

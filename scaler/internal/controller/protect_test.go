@@ -71,7 +71,6 @@ func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T)
 			}
 			reportLoad("edge-1", &wire.FunctionLoad{Function: "f", Unreachable: []string{"f-0"}})
 			fx.waitUntil("the hint appears", time.Second, suggestsNetworkPolicy)
-			// Full means that the edge reached the replica and found its accept backlog full.
 			reportLoad("edge-2", &wire.FunctionLoad{Function: "f", Full: []string{"f-0"}})
 			fx.waitUntil("the hint disappears", time.Second, func() bool { return !suggestsNetworkPolicy() })
 		})

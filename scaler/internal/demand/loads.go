@@ -256,7 +256,6 @@ func (l *Loads) ByFunction() map[string]Load {
 					sum.RefusingReplicas = append(sum.RefusingReplicas, replica)
 				}
 			}
-			// Full lists the replicas whose accept backlog is full.
 			for _, replica := range f.load.GetFull() {
 				if !slices.Contains(sum.BacklogFullReplicas, replica) {
 					sum.BacklogFullReplicas = append(sum.BacklogFullReplicas, replica)

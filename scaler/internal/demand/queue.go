@@ -194,7 +194,6 @@ func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
 	if f.GetHasNextTry() {
 		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))
 	}
-	// OldestMs is how long the oldest queued call has been due.
 	if f.GetOldestMs() > 0 {
 		calls.OldestDueAt = now.Add(-milliseconds(f.GetOldestMs()))
 	}

@@ -41,7 +41,6 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
-	// ScaleResponse returns the function's current replica count and revision.
 	before := d.publishedState.ScaleResponse(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)

@@ -278,7 +278,6 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 
 // workRequest returns the request for the runs and schedules that a pass over input needs from the queue.
 func (t *leaderTerm) workRequest(input PlanInput) *wire.JobWorkRequest {
-	// Queued is the maximum number of queued runs to return per job.
 	request := &wire.JobWorkRequest{
 		Queued:         queuedRunsReadAhead,
 		SchedulesAfter: t.scheduleCursor,

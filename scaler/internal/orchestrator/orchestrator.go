@@ -1,6 +1,6 @@
-// Package orchestrator defines what the scaler needs from the system that runs functions: the local
-// supervisor (bin/local), the Docker engine or Kubernetes. The drivers in the subdirectories implement the
-// interfaces, and all of them pass the conformance suite in orchestratortest.
+// Package orchestrator defines what the scaler needs from the system that runs functions: the local supervisor, the
+// Docker engine or Kubernetes. The drivers in the subdirectories implement the interfaces, and all of them pass the
+// conformance suite in orchestratortest.
 //
 // A workload is the orchestrator's object behind one function, such as a Deployment. A replica is one
 // process, container or pod of a workload. A component is one of SlimFaas's own processes. An epoch is the
@@ -208,8 +208,7 @@ type Replica struct {
 	// Unschedulable means that a quota or the scheduler has no capacity for the replica, so scaling up would
 	// not help.
 	Unschedulable bool
-	// Worker is set for a replica that is a worker: a process that opens a connection to an edge (the
-	// SlimFaas proxy) and receives calls over it. No orchestrator runs it, and it has no address.
+	// Worker is set for a replica that is a worker. No orchestrator runs it, and it has no address.
 	Worker *Worker
 }
 

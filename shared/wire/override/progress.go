@@ -28,9 +28,9 @@ type Function struct {
 	Reason string `json:"Reason"`
 }
 
-// ProgressOf computes the progress from the function table, the scaler's published list of all functions.
-// Workers, which are external processes that connect by themselves, are left out because SlimFaas cannot
-// start them. A follower is pending until it has its replica count back, after which it needs nothing from SlimFaas.
+// ProgressOf computes the progress from the function table. Workers, which are external processes that connect by
+// themselves, are left out because SlimFaas cannot start them. A follower is pending until it has its replica count
+// back, after which it needs nothing from SlimFaas.
 func ProgressOf(records []*wire.FunctionRecord) Progress {
 	p := Progress{Pending: []Function{}, Skipped: []Function{}}
 	for _, record := range records {

@@ -36,7 +36,6 @@ type Stack struct {
 // If there is none, FindRunningStacks returns the shared stack, in which `slimfaas up` runs all other projects, if that
 // is running.
 func FindRunningStacks(ctx context.Context, dir string, environ []string) (stacks []Stack) {
-	// stateRoot is the per-user directory in which `slimfaas up` creates state directories.
 	stateRoot, err := statedir.Root(environ)
 	if err != nil {
 		stateRoot = os.DevNull // without a state root, `slimfaas up` cannot be running

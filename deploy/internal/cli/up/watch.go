@@ -22,8 +22,7 @@ import (
 // manifestPollInterval is how often the files that describe the application are checked for edits.
 const manifestPollInterval = time.Second
 
-// watchTarget is a function (a service that scales to zero) or a process (a long-running command) that
-// `slimfaas up --watch` restarts.
+// watchTarget is a function or a process (a long-running command) that `slimfaas up --watch` restarts.
 type watchTarget struct {
 	name           string // differs from the manifest's if another project already uses that name
 	restartRequest wire.LocalRestart
@@ -58,8 +57,8 @@ func (s *session) watchTargets() map[string][]watchTarget {
 		if p.SkipsWatch {
 			continue
 		}
-		// joinResult is the reply with which the supervisor, the process that runs all projects, accepted
-		// this one. It maps the names in the manifest to the assigned ones.
+		// joinResult is the reply with which the supervisor accepted this one. It maps the names in the manifest to the
+		// assigned ones.
 		name := s.joinResult.Processes[p.Name]
 		command := formatCommand(p.Command)
 		byDir[p.Dir] = append(byDir[p.Dir], watchTarget{

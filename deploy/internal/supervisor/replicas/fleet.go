@@ -179,8 +179,8 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 	}
 }
 
-// Scale sets the number of replicas. It rejects a request whose epoch (the scaler's leadership term) is
-// outdated, or that is based on an outdated revision of the function's state.
+// Scale sets the number of replicas. It rejects a request whose epoch is outdated, or that is based on an outdated
+// revision of the function's state.
 func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -192,7 +192,6 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	if mustScale {
 		f.opts.Log.Info("scaling function", "fn", s.Function, "from", w.desiredReplicas, "to", s.Replicas, "epoch", s.Epoch)
 		w.scaledForRestart = s.End // End: the scaler is scaling down in order to restart the function
-		// Victims names the replicas that the scaler prefers to have stopped.
 		f.setDesiredReplicas(w, s.Replicas, s.Victims)
 	}
 	return f.publisher.ScaleResponse(s.Function), err
@@ -336,8 +335,7 @@ func (f *Fleet) newInstanceID(pid int) string {
 	return fmt.Sprintf("%d-%d", f.lastInstanceNumber, pid)
 }
 
-// PublishComponent publishes the state of a component: a supervised process that is not a replica, such as an
-// edge (the proxy).
+// PublishComponent publishes the state of a component: a supervised process that is not a replica, such as an edge.
 func (f *Fleet) PublishComponent(p wire.LocalComponent) { f.publisher.PublishComponent(p) }
 
 // Status returns all components and workloads.

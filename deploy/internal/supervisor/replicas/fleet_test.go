@@ -112,7 +112,6 @@ func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fle
 	}
 	fixture := &fleetFixture{t: t, fleet: New(o, []manifest.Function{f}), functionName: f.Name}
 	fixture.watcher = fixture.fleet.Watch()
-	// First holds the events of the initial state; later ones arrive on Next.
 	for _, line := range fixture.watcher.First {
 		fixture.applyEvent(line)
 	}
@@ -167,9 +166,8 @@ func exactlyReady(indexes ...string) func(wire.LocalWorkload) bool {
 	}
 }
 
-// scale requests n replicas, as a scaler (the autoscaling process) would. epoch is the scaler's leadership
-// term: the fleet rejects one that is lower than the highest it has seen. When scaling down, replicasToStop
-// go first.
+// scale requests n replicas, as a scaler would. epoch is the scaler's leadership term: the fleet rejects one that is
+// lower than the highest it has seen. When scaling down, replicasToStop go first.
 func (f *fleetFixture) scale(n int, epoch uint64, replicasToStop ...string) {
 	f.t.Helper()
 	_, workloads := f.fleet.Status()

@@ -39,7 +39,7 @@ type monitor struct {
 	replica  *replica
 	health   *healthState
 
-	host             string // the host at which the edges (the proxies) reach the process
+	host             string // the host at which the edges reach the process
 	port             int    // 0 until the process listens
 	lastPort         int    // like port, but kept after the process has closed it
 	portReason       string // explains to the user why the port differs from $PORT

@@ -142,7 +142,6 @@ func startWithoutHealthCheck(t *testing.T, command []string, configure func(*man
 		t.Skipf("this test needs %s: %v", command[0], err)
 	}
 	fixture := newFixture(t, func(f *manifest.Function, o *Options) {
-		// Guessed means that no health check is configured, so /health is tried.
 		f.Command = command
 		f.Guessed = true
 		o.DiscoveryCache = LoadDiscoveryCache(filepath.Join(t.TempDir(), "habits.json"), o.Log)

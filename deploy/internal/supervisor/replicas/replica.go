@@ -210,7 +210,7 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 	if h.usesDefaultPath && w.fn.Spec.TCPOnly {
 		h.check, h.usesDefaultPath = tcpCheck(h.check), false
 	}
-	if h.usesDefaultPath { // fn.Guessed means that the manifest configures no health check
+	if h.usesDefaultPath {
 		switch f.opts.DiscoveryCache.get(&w.fn).HealthPathState {
 		case healthPathAbsent:
 			h.check, h.usesDefaultPath = tcpCheck(h.check), false
@@ -306,7 +306,6 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) (process
 	}
 	portText := strconv.Itoa(port)
 	inheritedEnv := f.opts.Environ
-	// fn.Inherits is the environment of the `slimfaas up` that added the function, if any.
 	if fn.Inherits != nil {
 		inheritedEnv = fn.Inherits
 	}

@@ -49,8 +49,7 @@ func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 	}
 }
 
-// The edges (the proxies) probe more often than the supervisor, so they get the address before the replica is
-// ready.
+// The edges probe more often than the supervisor, so they get the address before the replica is ready.
 func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{"responds with 503": "/unavailable", "responds slowly": "/hang"} {

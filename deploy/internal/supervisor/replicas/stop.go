@@ -43,8 +43,8 @@ func (f *Fleet) Restart(name string) error {
 }
 
 // waitForConnectionsToClose waits until nothing is connected to port, the timeout passes, or a forced stop is
-// requested. Unless port or timeout is 0, it first sleeps for one poll interval, so that the edges (the
-// proxies that forward requests) can learn that the replica is stopping.
+// requested. Unless port or timeout is 0, it first sleeps for one poll interval, so that the edges can learn that the
+// replica is stopping.
 func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); port != 0 && time.Now().Before(deadline); {
 		select {

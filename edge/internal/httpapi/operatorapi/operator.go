@@ -137,7 +137,6 @@ func (o Routes) serveExplain(w http.ResponseWriter, r *http.Request, name string
 	switch {
 	case err == nil && response.GetFound():
 		writeRawJSON(w, o.completeExplanation(r.Context(), name, response.GetJson()))
-	// Problem says why the scaler does not treat the workload with this name as a function.
 	case err == nil && response.GetProblem() != "":
 		httpapi.Refuse(w, validate.Refusal{
 			Status: http.StatusNotFound,

@@ -28,7 +28,6 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 		}
 		e.Delete(scheduleKey(schedule))
 		s.lastSchedulePosition++
-		// LastUnixMs is the last due time. The schedule next fires at the first due time after it.
 		schedule.Position = s.lastSchedulePosition
 		schedule.LastUnixMs = nowMs
 		// Clamp the last due time whose run succeeded (DoneUnixMs), and the time of that success.
@@ -48,7 +47,6 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 // ahead, at oldNowMs, before it was set back to nowMs.
 func wasSetByFastClock(schedule *wire.JobSchedule, nowMs, oldNowMs int64) bool {
 	lastDueMs := schedule.GetLastUnixMs()
-	// LastRun is the ID of the last run that the schedule started, and empty if there was none.
 	if len(schedule.GetLastRun()) > 0 {
 		return lastDueMs-nowMs >= RestartThresholdMs
 	}

@@ -212,7 +212,6 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 	if sched == nil {
 		return unknownScheduleResult
 	}
-	// InstantUnixMs is the due time to fire, and LastUnixMs is the last due time that was fired.
 	if c.GetInstantUnixMs() <= sched.GetLastUnixMs() {
 		return fsm.Result{Code: fsm.Conflict, Detail: "this instant was fired before, or a later one"}
 	}
@@ -227,7 +226,6 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 		return submitResult
 	}
 	if isPreviousRunUnfinished && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_REPLACE {
-		// Callback is the async call that reports the end of the cancelled run to a function.
 		s.cancelRun(e, &wire.JobCancel{Id: previousRun, Callback: c.GetCallback()})
 	}
 	sched.LastUnixMs, sched.LastRun = c.GetInstantUnixMs(), submitResult.ID[:]
@@ -248,7 +246,6 @@ func (s *State) recordScheduleSuccess(e *fsm.Entry, run *wire.JobRun) {
 	if sched == nil || run.GetState() != wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 		return
 	}
-	// SucceededUnixMs is when the last successful run ended, and DoneUnixMs is the time at which it was due.
 	sched.SucceededUnixMs, sched.DoneUnixMs = max(sched.GetSucceededUnixMs(), run.GetEndedUnixMs()),
 		max(sched.GetDoneUnixMs(), run.GetInstantUnixMs())
 	s.saveSchedule(e, sched)

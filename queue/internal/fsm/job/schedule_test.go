@@ -44,9 +44,8 @@ func putWithKeyChange(key byte, callerKind wire.CallerKind, replacedID []byte, i
 	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: schedules}}}
 }
 
-// configureChange returns a change that replaces the schedules defined in the job configuration with those
-// numbered ids. It leaves alone the schedules added through the API. epoch is the leadership term of the
-// scaler (the process that runs jobs) that sends it.
+// configureChange returns a change that replaces the schedules defined in the job configuration with those numbered
+// ids. It leaves alone the schedules added through the API. epoch is the leadership term of the scaler that sends it.
 func configureChange(epoch uint64, ids ...int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: epoch, Schedules: newSchedules(ids...)}},

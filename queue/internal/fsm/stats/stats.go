@@ -20,8 +20,8 @@ var Kind = fsm.Kind{
 }
 
 const (
-	// maxTrackedSenders is the number of senders whose last sequence number is kept to detect duplicate
-	// reports. A sender is an edge (a proxy process) or a scaler (a process that scales functions).
+	// maxTrackedSenders is the number of senders whose last sequence number is kept to detect duplicate reports. A
+	// sender is an edge or a scaler.
 	maxTrackedSenders = 512
 	// maxExistenceSpans is the number of intervals of existence that are kept for a function that is repeatedly
 	// deleted and recreated.
@@ -228,7 +228,7 @@ func (s *State) setReplicaState(f *function, replicaState *wire.StatsLevel, atMs
 	}
 	atMs = max(atMs, f.GetLevelSince())
 	s.addReplicaTime(f, f.GetLevelSince(), atMs, f.GetLevel().GetReplicas())
-	// Watched holds the intervals during which the function existed. Open or close one.
+	// Open or close one of the Watched intervals.
 	switch {
 	case f.Level == nil:
 		f.Watched = append(f.Watched, &wire.StatsSpan{From: atMs})

@@ -25,8 +25,8 @@ const (
 	hourMs   = 60 * minuteMs
 )
 
-// fixture holds an fsm.Machine and the records that the machine has written. The machine's only kind
-// (pluggable state machine) is this package's Kind, whose state is the embedded State.
+// fixture holds an fsm.Machine and the records that the machine has written. The machine's only kind is this package's
+// Kind, whose state is the embedded State.
 type fixture struct {
 	*State
 	t               *testing.T
@@ -49,8 +49,7 @@ func newFixture(t *testing.T) *fixture {
 	}
 }
 
-// report applies the entries as a new report. sender identifies either an edge (proxy) process or one
-// scaler's term as leader.
+// report applies the entries as a new report. sender identifies either an edge process or one scaler's term as leader.
 func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
 	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.entryIndex + 1, Entries: entries})
 }

@@ -13,15 +13,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A worker is a process that connects to an edge (a proxy node) and registers under a function name to
-// receive calls. State keeps a record (wire.WorkerFunction) for each such name. A name is unused while no
-// worker is connected under it.
+// State keeps a record (wire.WorkerFunction) for each function name that workers have registered. A name is unused
+// while no worker is connected under it.
 //
-// The code in this file only reads State, to tell the Raft leader which records to delete. The calls stored
-// under a name go to workers if and only if the name has a record. A record must therefore stay while calls
-// are stored under its name, and must go as soon as a deployed workload (such as a Kubernetes Deployment)
-// takes that name, which one of another namespace cannot while the name is in use. While only results, keys or
-// stream messages remain, a removed name is reserved: its record shrinks to what keeps other namespaces out.
+// The code in this file only reads State, to tell the Raft leader which records to delete. The calls stored under a
+// name go to workers if and only if the name has a record. A record must therefore stay while calls are stored under
+// its name, and must go as soon as a deployed workload takes that name, which one of another namespace cannot while the
+// name is in use. While only results, keys or stream messages remain, a removed name is reserved: its record shrinks to
+// what keeps other namespaces out.
 
 const (
 	// quotaBytesPerName converts the limit on the number of unused names (maxNames in NamesToEvict) into a limit

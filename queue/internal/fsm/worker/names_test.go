@@ -15,9 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// joinCommand returns the command that registers a worker, a process that connects to SlimFaas to serve a
-// function. The function's record is created with its first worker. "Name" in these tests means such a
-// record.
+// joinCommand returns the command that registers a worker. The function's record is created with its first worker.
+// "Name" in these tests means such a record.
 func joinCommand(id string, record *wire.WorkerFunction) *wire.WorkerCommand {
 	return &wire.WorkerCommand{
 		Join: &wire.WorkerJoin{Worker: &wire.Worker{Id: id, Function: record.GetName()}, Function: record},
@@ -59,7 +58,7 @@ func TestDeleteNamesCommandRemovesConnectedAndUnusedNames(t *testing.T) {
 	for id, name := range map[string]string{"1": "connected", "2": "connected", "3": "other"} {
 		fx.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
-	// A worker name is deleted when a workload (a function whose replicas the orchestrator runs) takes it.
+	// A worker name is deleted when a workload takes it.
 	workloadNames := map[string]bool{"departed": true, "connected": true, "unknown": true}
 	fx.applyWorkerCommand(fx.DeleteNamesCommand(workloadNames))
 	if command := fx.DeleteNamesCommand(workloadNames); command != nil {

@@ -30,9 +30,8 @@ var Kind = fsm.Kind{
 	},
 }
 
-// These limits ensure that all records fit in one response to a scaler, the process that publishes the
-// function table (the list of all functions) to the edges. All nodes must apply the same limits, so changing
-// them requires a new Kind.Version.
+// These limits ensure that all records fit in one response to a scaler. All nodes must apply the same limits, so
+// changing them requires a new Kind.Version.
 const (
 	maxWorkers            = 50_000
 	maxTotalFunctionBytes = 12 << 20
@@ -78,7 +77,6 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 			e.Notify(ChangeEvent{})
 		}
 	}()
-	// Leaves holds the IDs of workers that have disconnected.
 	workersToRemove := slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves())
 	functionRetentionMs, functionsToDelete := c.GetKeepMs(), c.GetForget()
 	for _, id := range workersToRemove {
@@ -91,7 +89,6 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 			s.journal.add(name)
 		}
 	}
-	// Succeeded names an async call that a worker has completed.
 	switch succeeded := c.GetSucceeded(); {
 	case c.GetJoin() != nil:
 		return s.registerWorker(e, c.GetJoin())
@@ -101,8 +98,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	return fsm.Result{}
 }
 
-// workersOfSessions returns the sorted IDs of the workers that are registered through the given sessions. A
-// session is an edge's registration with the queue, kept alive by heartbeats.
+// workersOfSessions returns the sorted IDs of the workers that are registered through the given sessions.
 func (s *State) workersOfSessions(sessions []uint64) (ids []string) {
 	if len(sessions) == 0 {
 		return nil

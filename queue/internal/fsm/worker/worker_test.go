@@ -14,9 +14,8 @@ import (
 
 const retentionMs = 1000
 
-// fixture is a state machine with this package's Kind (a pluggable part of the state), and the key-value
-// records that it has written. A worker is a client that connects to an edge (a proxy node) to serve a
-// function's calls. session is the ID of the only edge's session.
+// fixture is a state machine with this package's Kind, and the key-value records that it has written. session is the ID
+// of the only edge's session.
 type fixture struct {
 	*State
 	t       *testing.T
@@ -134,7 +133,6 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	fx := newFixture(t)
 	fx.wantJoinVerdict("1", "", "", registered)
 	withWorker := fx.List(fx.nowMs, 0)
-	// Orphans are workers whose edge's session has ended.
 	if command := RemoveOrphansCommand(fx.machine); command != nil {
 		t.Fatalf("RemoveOrphansCommand() with a live edge = %v, want nil", command)
 	}
@@ -160,7 +158,6 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	if fx.List(fx.nowMs, 0).GetRevision() == withoutWorker.GetRevision() {
 		t.Error("the revision did not change when the function expired")
 	}
-	// Forget lists the functions to delete.
 	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: ExpiredNames(fx.machine, fx.nowMs)})
 	if len(fx.records) > 0 {
 		t.Errorf("records after the function was deleted = %q, want none", fx.records)

@@ -1,6 +1,6 @@
-// Package agentclient is the orchestrator driver for the local stack and for Docker. It is an HTTP client of
-// an agent: the process that starts and stops replicas as a kubelet would. The agent is either the
-// local supervisor (bin/local) or the Docker agent (package dockeragent), and listens on a Unix socket.
+// Package agentclient is the orchestrator driver for the local stack and for Docker. It is an HTTP client of an agent:
+// the process that starts and stops replicas as a kubelet would. The agent is either the local supervisor or the Docker
+// agent (package dockeragent), and listens on a Unix socket.
 package agentclient
 
 import (

@@ -21,8 +21,7 @@ import (
 )
 
 const (
-	// idleTimeout is how long a watch may be silent before it counts as dead. The agent, the process that
-	// runs the replicas and serves the watch, sends a ping every 2 seconds.
+	// idleTimeout is how long a watch may be silent before it counts as dead. The agent sends a ping every 2 seconds.
 	idleTimeout = 6 * time.Second
 	// maxEventBytes limits the size of one event.
 	maxEventBytes = 4 << 20
@@ -135,8 +134,8 @@ func preferCancelCause(ctx context.Context, err error) error {
 	return err
 }
 
-// workloadEventHandler forwards events about workloads (functions) and components (SlimFaas's own processes)
-// to a sink. It buffers them until the initial snapshot is complete.
+// workloadEventHandler forwards events about workloads (functions) and components to a sink. It buffers them until the
+// initial snapshot is complete.
 type workloadEventHandler struct {
 	sink               orchestrator.Sink
 	snapshotDelivered  bool

@@ -92,9 +92,9 @@ func hasOtherReadinessConditions(pod *corev1.Pod, servingContainer *corev1.Conta
 		slices.ContainsFunc(pod.Spec.InitContainers, isOtherProbedContainer)
 }
 
-// edgeProbes returns the probes with which an edge (the SlimFaas proxy) can detect a container's readiness
-// before the kubelet reports it. Like the kubelet, the edge runs startup until it has succeeded, and then
-// readiness. Both are nil if only the kubelet can decide.
+// edgeProbes returns the probes with which an edge can detect a container's readiness before the kubelet reports it.
+// Like the kubelet, the edge runs startup until it has succeeded, and then readiness. Both are nil if only the kubelet
+// can decide.
 //
 // initialDelaySeconds is ignored, because most charts set it without need. A function that depends on it sets
 // SlimFaas/ProbeEarly: "false".

@@ -269,8 +269,7 @@ func TestPortsAndProbes(t *testing.T) {
 	}
 }
 
-// Like the kubelet, an edge (the SlimFaas proxy, which probes starting pods itself) runs the startup probe
-// before the readiness probe.
+// Like the kubelet, an edge (which probes starting pods itself) runs the startup probe before the readiness probe.
 func TestStartupProbeRunsFirst(t *testing.T) {
 	t.Parallel()
 	started := true
