@@ -103,7 +103,6 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 	if f.HasInvalidConfig {
 		return n
 	}
-	// LastWake is the most recent wake-up time in the function's schedule.
 	if scheduledWakeAt, ok := f.Spec.LastWake(ev.now); ok {
 		n.lastActivityAt, n.lastPropagatingActivityAt = latestTime(n.lastActivityAt,
 			scheduledWakeAt), latestTime(n.lastPropagatingActivityAt, scheduledWakeAt)
@@ -297,7 +296,7 @@ func (n *wakeNeed) merge(otherName string, other wakeNeed, causeText string) {
 
 // UnknownDependencyWarnings returns the warning, if any, for a DependsOn entry that matches no function.
 func UnknownDependencyWarnings(name string) []string {
-	// A "processes:" entry names an ordinary process that bin/local starts on a developer's machine.
+	// A "processes:" entry names an ordinary process that the local supervisor starts on a developer's machine.
 	if strings.HasPrefix(strings.ToLower(name), "processes:") {
 		return nil
 	}
