@@ -69,8 +69,15 @@ func TestMigrationGuideCommands(t *testing.T) {
 	syncCalls.checkRecovered(t, "migration")
 	checkNothingMoreIsExposed(t, ingress)
 	// This Service stands for the callers in the namespace. It has the address that the test's helpers use.
-	applyManifest(t, `{apiVersion: v1, kind: Service, metadata: {name: tester}, spec: {type: NodePort,
-  externalTrafficPolicy: Local, selector: {app: slimfaas}, ports: [{port: 5000, nodePort: 30021}]}}`)
+	applyManifest(t, `apiVersion: v1
+kind: Service
+metadata: {name: tester}
+spec:
+  type: NodePort
+  externalTrafficPolicy: Local
+  selector: {app: slimfaas}
+  ports: [{port: 5000, nodePort: 30021}]
+`)
 	awaitBackend(t, map[string]entrance{"the test's NodePort": {publicURL(), client}}, true)
 	checkMigrated(t, p, ingress)
 	kubectl(t, "delete", "service", "-n", namespace, "tester")
