@@ -17,6 +17,7 @@ func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 	s.NumberParallelRequestSync = functionLimit
 	s.NumberParallelRequestPerPodSync = replicaLimit
 	fx.functions[name] = Function{Name: name, Spec: s}
+	// true means that the function is in the function table.
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
