@@ -142,7 +142,7 @@ func testWorkerStreamDelivery(w streamWorkers) {
 	}
 
 	// Its subscribers learn which attempt has published a message, but not that attempt's token.
-	const tokenHeader = "SlimFaas-Producer-Token" //nolint:gosec // the name of a header
+	const tokenHeader = "SlimFaas-Producer-Token"
 	produced := http.Header{tokenHeader: got.Headers[tokenHeader], "SlimFaas-Idempotency-Key": {"piece-0"}}
 	if first, second := w.publish("orders", produced, nil), w.publish("orders", produced, nil); first != second {
 		w.T.Errorf("a repeated message has the ID %s, want %s", second, first)

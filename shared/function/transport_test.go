@@ -46,7 +46,7 @@ func TestHTTPTransport(t *testing.T) {
 		{transport: `{"UseTls":true}`, wantTLS: true, wantProblem: "TCP port of SlimFaas/Listen"},
 		{transport: `{"UseTls":"true"}`, wantTLS: true, wantProblem: "gets no calls"},
 		{transport: `{"MaxConnectionsPerServer":4}`, wantWarning: "MaxConnectionsPerServer is ignored"},
-		{transport: `{"Protocl":"H2c"}`, wantWarning: "did you mean Protocol?"},
+		{transport: `{"Protokol":"H2c"}`, wantWarning: "did you mean Protocol?"},
 	} {
 		annotations := map[string]string{function.AnnotationConfiguration: `{"HttpTransport":` + tt.transport + `}`}
 		spec := checkReview(t, annotations, tt.wantProblem, tt.wantWarning)

@@ -175,7 +175,7 @@ func TestFlushedRecordsArriveTogetherAndAtOnce(t *testing.T) {
 				})})
 				client := s.dial(t)
 				client.sendGet("/")
-				resp, err := http.ReadResponse(client.in, nil) //nolint:bodyclose // Close would wait for the handler
+				resp, err := http.ReadResponse(client.in, nil)
 				if err != nil {
 					t.Fatal(err)
 				}

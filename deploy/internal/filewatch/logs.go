@@ -79,7 +79,7 @@ func (w *LogWatcher) signalChanges() {
 				return
 			}
 			w.signal(event)
-		case <-w.notifier.Errors: // events of any file may have been lost
+		case <-w.notifier.Errors: //nolint:errcheck // whatever it is, events of any file may have been lost
 			w.mu.Lock()
 			for _, signal := range w.signals {
 				signal.Send()

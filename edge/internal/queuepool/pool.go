@@ -119,7 +119,7 @@ func (x *exchange) roundTrip(r *http.Request) (err error) {
 		_, x.writeErr = io.Copy(x.conn, r.Body)
 	}
 	x.extendDeadline()
-	x.response, err = x.conn.ReadResponse(func(*http.Response) {})
+	x.response, err = x.conn.ReadResponse(func(*http.Response) {}) //nolint:bodyclose // the exchange is the body
 	return err
 }
 

@@ -16,7 +16,7 @@ import (
 // Headers that tie a stream message to the attempt of the async call that publishes it.
 const (
 	// HeaderProducerToken comes with each attempt, and the function may copy it into the messages that it publishes.
-	HeaderProducerToken = "SlimFaas-Producer-Token" //nolint:gosec // the name of a header, and no credential
+	HeaderProducerToken = "SlimFaas-Producer-Token"
 
 	// Subscribers get these three in place of the token.
 	headerProducerExecutionID = "SlimFaas-Producer-Execution-Id"

@@ -26,7 +26,7 @@ func (s *Server) serveDeliveryStream(w http.ResponseWriter, r *http.Request) {
 	}
 	conn, err := deliverconn.Accept(w, r, edgeSilenceTimeout)
 	if err == nil {
-		defer conn.Close()
+		defer func() { _ = conn.Close() }()
 		defer context.AfterFunc(r.Context(), edgeConn{conn}.Abort)()
 		err = s.config.Dispatcher.Deliver(r.Context(), edgeConn{conn})
 	}

@@ -137,7 +137,7 @@ func (x *http2Exchange) SendBody(body io.Reader, _ int64) (readErr, writeErr err
 			return nil, fmt.Errorf("sending the body: %w", err)
 		}
 		switch {
-		case readErr == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
+		case readErr == io.EOF: // Read returns io.EOF unwrapped
 			_ = x.bodyPipe.Close() // cannot fail
 			<-x.written
 			return nil, x.writeErr

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"errors"
 	"io"
 	"net/http"
 
@@ -34,7 +35,7 @@ func (b *fixedLengthBody) Read(p []byte) (int, error) {
 	switch {
 	case b.rest.N == 0:
 		return n, io.EOF
-	case err == io.EOF: // Read returns io.EOF unwrapped
+	case errors.Is(err, io.EOF):
 		return n, io.ErrUnexpectedEOF
 	}
 	return n, err

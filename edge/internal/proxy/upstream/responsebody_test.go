@@ -59,7 +59,7 @@ func TestFirstReadReturnsAllThatHasArrived(t *testing.T) {
 	} {
 		fillingBytes := readBufferSize - len(header)
 		for _, want := range []int{fillingBytes - 1, fillingBytes, fillingBytes + 1, 3 * readBufferSize} {
-			_, resp, _ := receiveResponse(t, header+strings.Repeat("x", want)) //nolint:bodyclose // the connection closes
+			_, resp, _ := receiveResponse(t, header+strings.Repeat("x", want))
 			if got, err := resp.Body.Read(make([]byte, 32<<10)); got != want || err != nil {
 				t.Errorf("%s: Read() = %d, %v; want %d, nil", name, got, err, want)
 			}
