@@ -14,7 +14,8 @@ var annotationMap = &shape{
 	kind:       mapping,
 	valueShape: stringValue,
 	jsonKeys: []string{
-		function.AnnotationConfiguration, function.AnnotationHealth, function.AnnotationIdleCheck, function.AnnotationScale,
+		function.AnnotationAdmission, function.AnnotationConfiguration, function.AnnotationHealth,
+		function.AnnotationIdleCheck, function.AnnotationScale,
 		function.AnnotationSchedule, job.AnnotationSchedules,
 	},
 }
