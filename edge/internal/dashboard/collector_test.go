@@ -113,7 +113,9 @@ func TestIdleIsDetectedWithOldAndNewScalers(t *testing.T) {
 		"idle":                     {&wire.FunctionRecord{Reason: "any words", ReasonCode: "Idle"}, true},
 		"awake for another reason": {&wire.FunctionRecord{Reason: "called"}, false},
 	} {
-		c.record.Name, c.record.DesiredReplicas, c.record.Replicas = name, 1, replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
+		c.record.Name = name
+		c.record.DesiredReplicas = 1
+		c.record.Replicas = replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
 		if got := newCollector(c.record).Collect(time.Now()).Functions[0]; got.IsIdle != c.idle {
 			t.Errorf("%s: idle is %v, want %v", name, got.IsIdle, c.idle)
 		}
