@@ -43,7 +43,7 @@ func testShowsAllEdges(t *testing.T, c *cluster.Cluster, b browser) {
 }
 
 func TestDashboardNamesTheCallersOfAnotherEdge(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it starts a browser and a stack with two edges
 	b := startBrowser(t)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1,

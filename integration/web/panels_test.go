@@ -21,7 +21,7 @@ var longFunctionName = strings.Repeat("w", 59)
 
 // TestPanels checks that the dashboard's panels stay current, and tolerate a hasty operator.
 func TestPanels(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // its many browser scenarios take minutes
 	b := startBrowser(t)
 	demo := filepath.Join(cluster.Bin(), "demo-function")
 	repaired := filepath.Join(t.TempDir(), "repaired")

@@ -192,7 +192,7 @@ func (h *homeServer) useTraefikLabels() {
 }
 
 func TestExplainNamesTheMonitorThatKeepsASiteAwake(t *testing.T) {
-	testkit.SkipIfShort(t)
+	testkit.SkipIfShort(t) // it waits for several sleeps behind a real Traefik
 	h := newHomeServer(t, "wiki", "photos")
 	wiki := h.sites[0]
 	h.importTraefik()
