@@ -373,7 +373,7 @@ func TestCommandLines(t *testing.T) {
 	}{
 		{[]string{"validate", "-f", missingProgramManifest}, 0,
 			"warning: functions.shop: " + filepath.Dir(missingProgramManifest) + "/bin/shop does not exist\nok: "},
-		{[]string{"validate", "-f", s.manifestPath}, 0, "ok: slimfaas-local with 1 functions, 1 processes"},
+		{[]string{"validate", "-f", s.manifestPath}, 0, "ok: slimfaas-local with 1 function, 1 process,"},
 		{[]string{"validate", "-f", s.manifestPath + "," + invalidManifest}, 2,
 			"functions.hello.annotations.SlimFaas/ReplicasMin"},
 		{[]string{"validate", "-f", "/nowhere.yaml"}, 2, "/nowhere.yaml: cannot be read"},

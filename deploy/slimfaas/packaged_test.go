@@ -15,7 +15,7 @@ func TestPackagedManifestIsValidWithAndWithoutItsExample(t *testing.T) {
 	}
 	header, body, _ := strings.Cut(string(packaged), "\nschemaVersion")
 	uncommented := header + "\nschemaVersion" + regexp.MustCompile(`(?m)^#`).ReplaceAllString(body, "")
-	for text, want := range map[string]string{string(packaged): "with 0 functions", uncommented: "with 1 functions"} {
+	for text, want := range map[string]string{string(packaged): "with 0 functions", uncommented: "with 1 function"} {
 		file := filepath.Join(t.TempDir(), "slimfaas.local.yaml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // validateCommand returns the command that checks files before they are deployed.
@@ -135,8 +136,8 @@ func validateFile(c *cobra.Command, environ, envFiles []string, file string) (*c
 	}
 	printFindings(c, file, report.Findings)
 	if !report.HasErrors() {
-		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n",
-			file, report.FileKind, report.FunctionCount, report.JobCount)
+		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %s and %s\n", file, report.FileKind,
+			userinput.FormatCount(report.FunctionCount, "function"), userinput.FormatCount(report.JobCount, "job"))
 		for _, line := range report.Functions {
 			fmt.Fprintln(c.OutOrStdout(), "  "+printable.Escape(line))
 		}

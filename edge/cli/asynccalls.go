@@ -20,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/util/truncate"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // uuidPattern matches the ID of an async call or a job run. No function name matches it, so it tells whether
@@ -271,7 +272,7 @@ func (e *Edge) printDeadLettersHint(ctx context.Context, c *cobra.Command, name 
 	}
 	if count > 0 {
 		fmt.Fprintf(c.ErrOrStderr(), "%s failed permanently; see %s.\n",
-			pluralize(count, "async call"), e.Suggest.Command("dead-letters ls", name))
+			userinput.FormatCount(count, "async call"), e.Suggest.Command("dead-letters ls", name))
 	}
 }
 
@@ -295,7 +296,7 @@ func (e *Edge) cancelCalls(
 	case resp.Cancelled == 0 && !e.hasFunction(ctx, function):
 		return e.UnknownFunctionError(ctx, function)
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s of %s cancelled\n", pluralize(resp.Cancelled, "call"), function)
+	fmt.Fprintf(c.OutOrStdout(), "%s of %s cancelled\n", userinput.FormatCount(resp.Cancelled, "call"), function)
 	return nil
 }
 

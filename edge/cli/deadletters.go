@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/callview"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // deadLettersCommand returns the `dead-letters` command. Redriving a dead letter puts it back into the queue.
@@ -133,7 +134,7 @@ func (cs commandSet) redriveCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.redriveOrPurge(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
-			fmt.Fprintf(out, "%s of %s queued for retry\n", pluralize(n, "dead letter"), args[0])
+			fmt.Fprintf(out, "%s of %s queued for retry\n", userinput.FormatCount(n, "dead letter"), args[0])
 		})
 	}
 	return c
@@ -154,7 +155,7 @@ func (cs commandSet) purgeCommand() *cobra.Command {
 			return program.UsageErrorf("specify either the ID of a dead letter or --all")
 		}
 		return cs.redriveOrPurge(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
-			fmt.Fprintf(out, "%s of %s deleted\n", pluralize(n, "dead letter"), args[0])
+			fmt.Fprintf(out, "%s of %s deleted\n", userinput.FormatCount(n, "dead letter"), args[0])
 		})
 	}
 	return c

@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // doctorPath is the URL path for the checks.
@@ -104,7 +105,7 @@ one about a stream that nobody reads, is not a problem.`,
 				return err
 			}
 			if count := report.countProblems(); count > 0 {
-				return fmt.Errorf("found %s", pluralize(count, "problem"))
+				return fmt.Errorf("found %s", userinput.FormatCount(count, "problem"))
 			}
 			return nil
 		})

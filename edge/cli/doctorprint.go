@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // maxPrintedPerKind limits the problems of one kind that are printed, so that a fault of many functions does
@@ -29,7 +30,7 @@ func (r doctorReport) print(out io.Writer) {
 	}
 	switch {
 	case incompleteCount > 0:
-		fmt.Fprintf(out, "\n%s could not be completed.\n", pluralize(incompleteCount, "check"))
+		fmt.Fprintf(out, "\n%s could not be completed.\n", userinput.FormatCount(incompleteCount, "check"))
 	case r.countProblems() == 0:
 		fmt.Fprintln(out, "\nNo problems found.")
 	}
@@ -42,10 +43,10 @@ func (c doctorCheck) describe() string {
 		parts = append(parts, c.Summary)
 	}
 	if len(c.Problems) > 0 {
-		parts = append(parts, pluralize(len(c.Problems), "problem"))
+		parts = append(parts, userinput.FormatCount(len(c.Problems), "problem"))
 	}
 	if c.Ignored > 0 {
-		parts = append(parts, pluralize(c.Ignored, "problem")+" ignored")
+		parts = append(parts, userinput.FormatCount(c.Ignored, "problem")+" ignored")
 	}
 	line, unchecked := strings.Join(parts, ", "), strings.Join(c.Unchecked, " ")
 	if line != "" && unchecked != "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -118,7 +119,7 @@ func (result *explanation) describeNext(listedState string) string {
 		}
 	}
 	if result.ReasonCode == function.CodeIdle && minReplicas > 0 && result.Replicas.Requested <= minReplicas {
-		next = "stays at its minimum of " + pluralize(minReplicas, "replica")
+		next = "stays at its minimum of " + userinput.FormatCount(minReplicas, "replica")
 	}
 	if listedState == "Crashing" && result.Pause == nil {
 		next = "is restarted after a delay; " + next
@@ -217,7 +218,7 @@ func (result *explanation) problemRows(
 		commands = append(commands, suggest.Line("logs", result.Function))
 	}
 	if listed.DeadLetters > 0 {
-		rows.add("Dead letters", pluralize(listed.DeadLetters, "async call")+" failed permanently")
+		rows.add("Dead letters", userinput.FormatCount(listed.DeadLetters, "async call")+" failed permanently")
 		commands = append(commands, suggest.Line("dead-letters ls", result.Function))
 	}
 	return rows, commands
@@ -280,7 +281,7 @@ func (result *explanation) describeNextAttempt() string {
 	case result.RateLimit != "":
 		return "as soon as the rate limit and the concurrency limits allow"
 	case activity.Running+activity.AwaitingCallback > 0:
-		return "due, behind " + pluralize(activity.Running+activity.AwaitingCallback, "call") +
+		return "due, behind " + userinput.FormatCount(activity.Running+activity.AwaitingCallback, "call") +
 			" in progress (concurrency is limited, and calls lost in a crash are retried one at a time)"
 	case result.AsyncLimitNote != "":
 		return "due, but the function has responded that it is busy"
@@ -298,7 +299,8 @@ func (result *explanation) describeHolders() string {
 			break
 		}
 		parts = append(parts, fmt.Sprintf("%s (%s, for %s)", holder.Address,
-			pluralize(int(holder.Connections), "connection"), formatDuration(time.Duration(holder.OpenForMs)*time.Millisecond)))
+			userinput.FormatCount(int(holder.Connections), "connection"),
+			formatDuration(time.Duration(holder.OpenForMs)*time.Millisecond)))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -309,7 +311,7 @@ func (result *explanation) addScalingRows(rows *labeledRows) {
 		return
 	}
 	if scaling.SuggestOnly {
-		rows.add("Recommended", pluralize(scaling.Replicas, "replica"))
+		rows.add("Recommended", userinput.FormatCount(scaling.Replicas, "replica"))
 	}
 	for _, signal := range scaling.Signals {
 		rows.add(signal.Name, signal.Formula, signal.UnknownReason)

@@ -20,14 +20,6 @@ func formatLabeledCounts(pairs ...any) string {
 	return cmp.Or(strings.Join(parts, ", "), "none")
 }
 
-// pluralize returns n followed by noun, in the plural unless n is 1.
-func pluralize[N ~int | ~uint64](n N, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // formatDuration rounds d to its largest one or two units, as in "3d", "1h30m" or "5m".
 func formatDuration(d time.Duration) string {
 	switch {

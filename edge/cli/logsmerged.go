@@ -16,6 +16,7 @@ import (
 
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -103,7 +104,7 @@ func (s *logSelection) printLogs(ctx context.Context, c *cobra.Command, e *Edge,
 		}
 	}
 	if failedCount > 0 {
-		return fmt.Errorf("%s could not be read", pluralize(failedCount, "log"))
+		return fmt.Errorf("%s could not be read", userinput.FormatCount(failedCount, "log"))
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/util/truncate"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -165,7 +166,7 @@ func (o *overview) functionRows() [][]string {
 		f := &o.Functions[i]
 		reason := cmp.Or(formatSleepsIn(f.SleepsAtUnixMs, o.NowUnixMs), f.ReasonCode.Describe(f.Reason), "-")
 		if f.BlockedCalls > 0 && f.IssueKind == "" {
-			reason = pluralize(f.BlockedCalls, "call") + " waiting for an ordering key; " + reason
+			reason = userinput.FormatCount(f.BlockedCalls, "call") + " waiting for an ordering key; " + reason
 		}
 		reason = prefixWithFailedStart(reason, f.State, f.LastFailedStart)
 		reason = prefixWithProblem(reason, f.Name, f.IssueText, f.Warning)
@@ -187,7 +188,7 @@ func (o *overview) functionRows() [][]string {
 func (f *listedFunction) describePorts() string {
 	text := cmp.Or(portview.Join(f.Ports), "-")
 	if f.Connections > 0 {
-		text += ", " + pluralize(int(f.Connections), "connection")
+		text += ", " + userinput.FormatCount(int(f.Connections), "connection")
 	}
 	return text
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -112,7 +113,7 @@ func (e *Edge) followRestart(
 func restartError(name string, result *statusview.Restart, suggest wire.Suggester) error {
 	remaining := ""
 	if result.OldReady > 0 {
-		remaining = "; it is still served by " + pluralize(result.OldReady, "old replica")
+		remaining = "; it is still served by " + userinput.FormatCount(result.OldReady, "old replica")
 	}
 	return fmt.Errorf("the restart of %s failed: %s%s; see %s",
 		name, printable.Escape(result.Detail), remaining, suggest.Command("logs", name))

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/slimfaas/slimfaas/shared/api/callview"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // retryCalls makes the call with the ID target due now, or all calls of the function target that wait for a retry.
@@ -41,7 +42,7 @@ func (e *Edge) retryCalls(ctx context.Context, c *cobra.Command, target string, 
 		fmt.Fprintf(c.OutOrStdout(), "no call of %s is waiting for a retry\n", target)
 		e.printDeadLettersHint(ctx, c, target)
 	default:
-		fmt.Fprintf(c.OutOrStdout(), "%s of %s due now\n", pluralize(resp.Retried, "call"), target)
+		fmt.Fprintf(c.OutOrStdout(), "%s of %s due now\n", userinput.FormatCount(resp.Retried, "call"), target)
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 func (cs commandSet) wakeCommand() *cobra.Command {
@@ -141,10 +142,11 @@ func (s *sleepState) printScaled(out io.Writer, name string, replicas uint64, du
 	}
 	if replicas > 0 && s.staysAwake() && s.ScaledBy != "" {
 		fmt.Fprintf(out, "%s has %s for now, but is scaled by %s\n",
-			name, pluralize(*s.DecidedReplicas, "replica"), printable.Escape(s.ScaledBy))
+			name, userinput.FormatCount(*s.DecidedReplicas, "replica"), printable.Escape(s.ScaledBy))
 		return
 	}
-	fmt.Fprintf(out, "%s is scaled to %s for %s\n", name, pluralize(replicas, "replica"), formatDuration(duration))
+	fmt.Fprintf(out, "%s is scaled to %s for %s\n", name, userinput.FormatCount(replicas, "replica"),
+		formatDuration(duration))
 	if replicas == 0 && s.staysAwake() {
 		fmt.Fprintf(out, "%s stays awake for now: %s\n", name, s.awakeReason())
 	}
@@ -155,5 +157,6 @@ func (s *sleepState) describeExternalScaling(name string) string {
 	if s.ReasonCode != function.CodeScaledExternally {
 		return ""
 	}
-	return fmt.Sprintf("%s stays at %s: %s", name, pluralize(s.Replicas.Requested, "replica"), printable.Escape(s.Reason))
+	return fmt.Sprintf("%s stays at %s: %s", name, userinput.FormatCount(s.Replicas.Requested, "replica"),
+		printable.Escape(s.Reason))
 }

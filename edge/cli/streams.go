@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // streamsCommand returns the `streams` command, which lists streams if it has no subcommand.
@@ -185,7 +186,7 @@ func describeLosses(stream string, s *streams.Subscription) (notes []string) {
 	add := func(count uint64, noun, limit string) {
 		if count > 0 {
 			notes = append(notes, printable.Escape(fmt.Sprintf("%s lost %s of %s. To keep more, raise %s.",
-				s.Function, pluralize(count, noun), stream, limit)))
+				s.Function, userinput.FormatCount(count, noun), stream, limit)))
 		}
 	}
 	add(s.ExpiredByAgeCount, "message", function.AnnotationStreamMaxAge)
@@ -234,7 +235,7 @@ before that point, the command changes nothing, unless --force drops them. Other
 			if err == nil && !*dryRun {
 				if dropped := subscription.DroppedCount; dropped != nil && *dropped > 0 && !*force {
 					return fmt.Errorf("nothing was changed: %s would lose %s from before that point; choose an earlier "+
-						"--from, or add --force", args[1], pluralize(*dropped, "unprocessed message"))
+						"--from, or add --force", args[1], userinput.FormatCount(*dropped, "unprocessed message"))
 				}
 				err = e.DoJSON(ctx, http.MethodPost, path, nil, &subscription)
 			}
@@ -250,7 +251,8 @@ before that point, the command changes nothing, unless --force drops them. Other
 			if *dryRun {
 				verb = "would replay"
 			}
-			fmt.Fprintf(c.OutOrStdout(), "%s %s of %s to %s\n", verb, pluralize(subscription.Lag, "message"), args[0], args[1])
+			fmt.Fprintf(c.OutOrStdout(), "%s %s of %s to %s\n", verb, userinput.FormatCount(subscription.Lag, "message"),
+				args[0], args[1])
 			if subscription.DroppedCount != nil {
 				printDropped(c, *subscription.DroppedCount, args[1], *dryRun)
 			}
@@ -266,7 +268,7 @@ func printDropped(c *cobra.Command, count uint64, subscriber string, isDryRun bo
 	if isDryRun {
 		line = "would drop "
 	}
-	line += pluralize(count, "unprocessed message")
+	line += userinput.FormatCount(count, "unprocessed message")
 	if subscriber != "" {
 		line += " for " + printable.Escape(subscriber)
 	}

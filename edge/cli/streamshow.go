@@ -18,6 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // messagePollInterval is the interval at which --follow asks for new messages.
@@ -176,9 +177,9 @@ func describeBody(m streams.Message) string {
 	case m.PayloadSize == 0:
 		return "(empty)"
 	case *m.Preview == "":
-		return "(binary, " + pluralize(m.PayloadSize, "byte") + ")"
+		return "(binary, " + userinput.FormatCount(m.PayloadSize, "byte") + ")"
 	case uint64(len(*m.Preview)) < m.PayloadSize:
-		return text + "… (" + pluralize(m.PayloadSize, "byte") + ")"
+		return text + "… (" + userinput.FormatCount(m.PayloadSize, "byte") + ")"
 	}
 	return text
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
 	"github.com/slimfaas/slimfaas/shared/util/truncate"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // topFrame holds everything that `slimfaas top` shows at one moment.
@@ -35,7 +36,7 @@ func (frame topFrame) render(width, height int) []styledLine {
 	lines = append(lines, frame.renderTable(visibleFunctions, width)...)
 	if frame.edgeURL != "" {
 		footer := fmt.Sprintf("q: quit   %d of %s   %s",
-			len(visibleFunctions), pluralize(len(frame.Functions), "function"), frame.edgeURL)
+			len(visibleFunctions), userinput.FormatCount(len(frame.Functions), "function"), frame.edgeURL)
 		lines = append(lines, styledLine{footer, faint})
 	}
 	for i := range lines {
@@ -54,7 +55,8 @@ func (frame topFrame) summaryLines() []styledLine {
 		}
 	}
 	totals := styledLine{
-		text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awakeCount, "function"), len(frame.Functions)-awakeCount),
+		text: fmt.Sprintf("%s awake, %d asleep.", userinput.FormatCount(awakeCount, "function"),
+			len(frame.Functions)-awakeCount),
 	}
 	var warnings []styledLine
 	for _, f := range frame.sortedFunctions() {

@@ -12,6 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/printable"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
 
@@ -93,9 +94,10 @@ func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Contex
 	}
 	printRoutedServices(out, progress.Services)
 	if n := len(progress.Pending); n > 0 {
-		return fmt.Errorf("%s did not become ready in time; the request stays in effect", pluralize(n, "function"))
+		return fmt.Errorf("%s did not become ready in time; the request stays in effect",
+			userinput.FormatCount(n, "function"))
 	}
-	fmt.Fprintf(out, "%s ready and kept awake\n", pluralize(progress.Ready, "function"))
+	fmt.Fprintf(out, "%s ready and kept awake\n", userinput.FormatCount(progress.Ready, "function"))
 	return nil
 }
 

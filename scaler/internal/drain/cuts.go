@@ -34,7 +34,8 @@ func (c Cut) Describe(reason Reason) string {
 	name := c.Victim.Name
 	switch c.Kind {
 	case CutRequests:
-		return fmt.Sprintf("%s was stopped for %s with %s in progress %s", name, reason, countOf(c.Count, "request"),
+		return fmt.Sprintf("%s was stopped for %s with %s in progress %s", name, reason,
+			userinput.FormatCount(c.Count, "request"),
 			c.Limit.describeCut())
 	case CutCallbacks:
 		return fmt.Sprintf("%s was stopped for %s while async calls awaited their callback, %s", name, reason,
@@ -43,25 +44,26 @@ func (c Cut) Describe(reason Reason) string {
 		return fmt.Sprintf("closed the upgraded connections to %s for %s %s", name, reason, c.Limit.describeCut())
 	case CutExpired:
 		return fmt.Sprintf("closed %s to %s that began during %s, after at least %s; raise %s, of which such streams "+
-			"get half", countOf(c.Count, "stream"), name, reason, userinput.FormatDuration(c.Limit.Timeout), c.Limit.Setting)
+			"get half", userinput.FormatCount(c.Count, "stream"), name, reason,
+			userinput.FormatDuration(c.Limit.Timeout), c.Limit.Setting)
 	case CutSilent:
 		return fmt.Sprintf("closed %s to %s for %s; %s allows a longer silence within the drain's timeout for "+
 			"standing connections, but a streamed response to a POST that is silent for that long can then be cut too",
-			countOf(c.Count, "silent connection"), name, reason, function.AnnotationStreamIdle)
+			userinput.FormatCount(c.Count, "silent connection"), name, reason, function.AnnotationStreamIdle)
 	case CutRelays:
 		return fmt.Sprintf("closed %s to %s for %s without waiting for silence, because it was getting events; use %s "+
-			"to give busy connections time", countOf(c.Count, "standing connection"), name, reason, settingTimeout)
+			"to give busy connections time", userinput.FormatCount(c.Count, "standing connection"), name, reason, settingTimeout)
 	default:
-		return fmt.Sprintf("closed %s to %s for %s %s", countOf(c.Count, "standing connection"), name, reason,
+		return fmt.Sprintf("closed %s to %s for %s %s", userinput.FormatCount(c.Count, "standing connection"), name, reason,
 			c.Limit.describeClosing())
 	}
 }
 
 // DescribeForDependent is like Describe for requests or connections of a function that depends on the victim.
 func (c Cut) DescribeForDependent(reason Reason, dependent string) string {
-	work := countOf(c.Count, "request") + " in progress, " + c.Limit.describeCut()
+	work := userinput.FormatCount(c.Count, "request") + " in progress, " + c.Limit.describeCut()
 	if c.Kind == CutConnections {
-		work = countOf(c.Count, "standing connection") + " in use, " + c.Limit.describeClosing()
+		work = userinput.FormatCount(c.Count, "standing connection") + " in use, " + c.Limit.describeClosing()
 	}
 	return fmt.Sprintf("%s was stopped for %s while %s, which depends on it, had %s", c.Victim.Name, reason, dependent,
 		work)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // A victim keeps its clients and may return to service, so it gets events until nothing else delays its stop. Then
@@ -101,7 +103,7 @@ func (d *Drain) awaitLastEvents(v *victimState, in Input) (waitingFor string) {
 		case !v.hasEndedEventsAt(report) && d.mayAwaitEvents(v, in.Limits.Connections, 0, in):
 			waitingFor = fmt.Sprintf("%s to stop sending events to %s", edge, v.Name)
 		case report.Events > 0 && d.mayAwaitEvents(v, in.Limits.Requests, in.Limits.Admitted, in):
-			waitingFor = fmt.Sprintf("%s in progress on %s at %s", countOf(report.Events, "event"), v.Name, edge)
+			waitingFor = fmt.Sprintf("%s in progress on %s at %s", userinput.FormatCount(report.Events, "event"), v.Name, edge)
 		default:
 			continue
 		}

@@ -118,10 +118,10 @@ func (d *Drain) blockingWork(v *victimState, in Input) (text string, isOpenCalls
 func describeOpenCalls(report Report, victim Victim, edge string) string {
 	var kinds []string
 	if report.requests() > 0 {
-		kinds = append(kinds, countOf(report.requests(), "request"))
+		kinds = append(kinds, userinput.FormatCount(report.requests(), "request"))
 	}
 	if report.Connections > 0 {
-		kinds = append(kinds, countOf(report.Connections, "standing connection"))
+		kinds = append(kinds, userinput.FormatCount(report.Connections, "standing connection"))
 	}
 	return fmt.Sprintf("%d open on %s at %s (%s)", report.OpenCalls, victim.Name, edge, strings.Join(kinds, ", "))
 }
@@ -132,11 +132,4 @@ func (l Limit) describeWait() string {
 		return ""
 	}
 	return fmt.Sprintf(", for up to %s (%s)", userinput.FormatDuration(l.Timeout), l.Setting)
-}
-
-func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -1,6 +1,7 @@
 package userinput
 
 import (
+	"fmt"
 	"strings"
 	"time"
 )
@@ -16,4 +17,15 @@ func FormatDuration(d time.Duration) string {
 		text = strings.TrimSuffix(text, "0m")
 	}
 	return text
+}
+
+// FormatCount returns n followed by noun, in the plural unless n is 1, as in "1 job" or "2 processes".
+func FormatCount[N ~int | ~uint64](n N, noun string) string {
+	switch {
+	case n == 1:
+		return "1 " + noun
+	case strings.HasSuffix(noun, "s"):
+		return fmt.Sprintf("%d %ses", n, noun)
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -13,3 +13,20 @@ func TestFormatDuration(t *testing.T) {
 		}
 	}
 }
+
+func TestFormatCount(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		n          int
+		noun, want string
+	}{
+		{0, "job", "0 jobs"},
+		{1, "function", "1 function"},
+		{1, "process", "1 process"},
+		{2, "process", "2 processes"},
+	} {
+		if got := FormatCount(c.n, c.noun); got != c.want {
+			t.Errorf("FormatCount(%d, %q) = %q, want %q", c.n, c.noun, got, c.want)
+		}
+	}
+}

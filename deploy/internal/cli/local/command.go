@@ -24,6 +24,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/cli"
 	"github.com/slimfaas/slimfaas/shared/program"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const longHelp = `Run a separate SlimFaas cluster as local processes, with the ports, state directory and
@@ -225,8 +226,8 @@ func (o *options) validate(c *cobra.Command) error {
 	if len(m.Broken) > 0 {
 		return asUsageError(manifest.InvalidError(m.Broken))
 	}
-	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %d functions, %d processes, %d jobs\n",
-		m.Name, len(m.Functions), len(m.Processes), len(m.Jobs))
+	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %s, %s, %s\n", m.Name, userinput.FormatCount(len(m.Functions), "function"),
+		userinput.FormatCount(len(m.Processes), "process"), userinput.FormatCount(len(m.Jobs), "job"))
 	return nil
 }
 
