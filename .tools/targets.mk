@@ -28,7 +28,7 @@ vuln: bin/tools/govulncheck ## run govulncheck if its database is reachable; VUL
 	  { echo "vuln: VULNDB=$(VULNDB) has no index/db.json, so it is no vulnerability database"; exit 1; }; \
 	elif ! curl -fsm 5 -o /dev/null https://vuln.go.dev/index/db.json; then \
 	  echo "vuln: the vulnerability database cannot be reached from here; nothing checked" \
-	    "(VULNDB=dir takes it from a folder)"; exit 0; \
+	    "(VULNDB=dir takes it from a directory)"; exit 0; \
 	fi; \
 	for m in $(MODULES); do (cd $$m && $(govulncheck) ./...); done
 

@@ -28,7 +28,7 @@ func TestTextsChangeNoDecision(t *testing.T) {
 		return fmt.Sprintln(state.isOutcomeFinal(), state.describeState(""), state.sleepsInMs(), listed.needsExplanation())
 	}
 	for _, code := range []function.ReasonCode{function.CodeIdle, function.CodeSleepRequested, function.CodeCalls} {
-		for _, text := range []string{function.ReasonIdle, "an operator asked for 0", "1 open on f-0"} {
+		for _, text := range []string{function.ReasonIdle, "put to sleep by hand", "1 open on f-0"} {
 			if got, want := decide(code, text), decide(code, rand.Text()); got != want {
 				t.Errorf("%s with %q: %s, want %s", code, text, got, want)
 			}

@@ -14,9 +14,10 @@ import (
 
 func (cs commandSet) hostsCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
-		Use:     "hosts",
-		Short:   "Manage the host names that are reserved for functions",
-		Long:    "The host name of a function that has vanished gets 404 until a function claims it or you release it.",
+		Use:   "hosts",
+		Short: "Manage the host names that are reserved for functions",
+		Long: `The host name of a function that has vanished stays reserved until a function claims it or you release it.
+Requests for it get 404. On Docker, they get 503 for the first 24 hours, because the project may return.`,
 		Example: cs.examples("hosts ls", "hosts release wiki.example.com"),
 	})
 	c.AddCommand(cs.listHostsCommand(), cs.releaseHostCommand())

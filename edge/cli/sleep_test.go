@@ -18,7 +18,7 @@ func TestSleepReportsTheOutcome(t *testing.T) {
 	// "Awaited" lists what it waits for before stopping the replicas, here the publication of the routing
 	// table.
 	const (
-		streamOpenResponse = `{"Decision":1,"Reason":"an operator asked for 0, but calls are in progress",` +
+		streamOpenResponse = `{"Decision":1,"Reason":"put to sleep by hand, but calls are in progress",` +
 			`"ReasonCode":"SleepRequested","AwakeReason":"calls are in progress","Facts":{"InFlight":3,"Streams":1}}`
 		drainingResponse = `{"Decision":0,"Awaited":["the table"]}`
 		kedaResponse     = `{"Decision":0,"ReasonCode":"ScaledExternally","Reason":"KEDA scales it","ScaledBy":"KEDA"}`

@@ -321,6 +321,7 @@ func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, 
 	}
 	if f.ReplicaOverride.Replicas == 0 {
 		d.Code = function.CodeSleepRequested
+		d.Reason = "put to sleep by hand"
 	}
 	if pinnedReplicas != f.ReplicaOverride.Replicas {
 		d.AwakeReason = fmt.Sprintf("its configuration allows %d", pinnedReplicas)

@@ -252,7 +252,7 @@ func TestDecideOneFunction(t *testing.T) {
 			f.DesiredReplicas = 2
 			f.LastKnownActivityAt = ago(time.Second)
 			f.ReplicaOverride = &decide.Override{ExpiresAt: noon.Add(time.Minute)}
-		}, 0, decide.ManualOverride, "operator asked for 0; the next call wakes it", noon.Add(time.Minute)},
+		}, 0, decide.ManualOverride, "put to sleep by hand; the next call wakes it", noon.Add(time.Minute)},
 		"pending work takes precedence over an override of zero": {func(f *decide.Function) {
 			f.OpenCalls.WaitingForReplica, f.ReplicaOverride = 1, &decide.Override{ExpiresAt: noon.Add(time.Minute)}
 		}, 1, decide.ManualOverride, "but calls are waiting", noon.Add(time.Minute)},

@@ -26,8 +26,8 @@ Without a command, slimfaas.local.yaml defines what runs. Without that file, the
 All directories share one SlimFaas, so their applications can call each other. Ctrl-C stops only this directory's
 applications. Pending async calls are kept for the next start. Nothing is written to the directory without --save.
 
-A name that a directory declares means its own function or job. Streams, events and data are shared, unless
---isolated gives the directory a SlimFaas of its own.`
+If two directories both have a function "api", each reaches its own, and the same holds for jobs. Streams, events
+and data are shared, unless --isolated gives the directory a SlimFaas of its own.`
 
 // options holds the command-line flags of `up`.
 type options struct {

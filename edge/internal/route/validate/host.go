@@ -34,7 +34,7 @@ func HostNotAllowed(name string) Refusal {
 		Title:  "Host name not allowed",
 		Detail: "The host name " + name + " is not allowed here, which protects local applications from other web sites. " +
 			"Use NAME.localhost or 127.0.0.1, or give the name to one function with the annotation SlimFaas/Host. " +
-			"To trust the name like localhost for a folder's functions, set EDGE_OWN_HOSTS for that folder's `slimfaas up`. " +
+			"To trust the name like localhost for a project's functions, set EDGE_OWN_HOSTS for its `slimfaas up`. " +
 			"Pages of other origins also need EDGE_CORS_ALLOW_ORIGIN. " + sharedRoutesHint,
 	}
 }
@@ -46,11 +46,11 @@ func OriginNotAllowed() Refusal {
 		Status: 403,
 		Type:   "origin-not-allowed",
 		Title:  "Origin not allowed",
-		Detail: "Pages of other origins may not use this route. To allow them for a folder's functions, " +
-			"set EDGE_CORS_ALLOW_ORIGIN to the page's origin for that folder's `slimfaas up`. " + sharedRoutesHint,
+		Detail: "Pages of other origins may not use this route. To allow them for a project's functions, " +
+			"set EDGE_CORS_ALLOW_ORIGIN to the page's origin for its `slimfaas up`. " + sharedRoutesHint,
 	}
 }
 
 // sharedRoutesHint ends the refusals above. Several project directories, each started with `slimfaas up`, can
 // share one local edge, and each has its own settings.
-const sharedRoutesHint = "Routes that belong to no single function need the setting in every running folder."
+const sharedRoutesHint = "For routes such as /status-functions, set it in every running project."
