@@ -12,6 +12,12 @@
 //
 // A ready victim of a scale-in, a restart or a sleep keeps getting events until nothing else delays its stop. Then its
 // standing connections close and its events end, and the deliveries that have begun get a time limit of their own.
+// A pause, a group switch and --watch end events at once. With SlimFaas/EventsWake, an event cancels a sleep, and waits
+// for a restart that has ended events.
+//
+// During a restart, a pause or a group switch, a function's calls to itself are let through, directly or by way of
+// other functions, so that its open requests can finish. A call that comes back through a program that is not a
+// function can be held for a quarter of HttpTimeout, and gets 503 during a pause.
 package drain
 
 import (

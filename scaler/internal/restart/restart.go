@@ -2,6 +2,9 @@
 // drained, stopped and replaced while the rest serve calls. All stop at once if there is only one, or if the
 // orchestrator chooses which replicas stop. The package is pure: Step takes the current state and returns the next.
 //
+// While scale-down is suspended, as it is for up to SCALER_VANISHED_EDGE_BLOCKS after an edge has disappeared, a
+// restart waits and the old replicas keep serving.
+//
 // When all stop at once, new calls are held for the new replicas. A long download would hold them until they time out,
 // so the old replicas go on serving sync calls until it has ended or reached the drain's limit. The price is that a
 // long request which is taken in this period can still make held calls time out.

@@ -12,6 +12,13 @@
 // and no longer writes to the command's output, as is usual for a browser or a daemon. It is stopped all the same if it
 // listens on the replica's port, or if it writes to a regular file while its parent is still part of the command. macOS
 // does not show where a process writes, so its own session is enough there.
+//
+// SIGTERM goes to the child, and to the children of a shell, make, go or a package manager. As in a container, a server
+// stops its own children. Those that nobody has signalled get SIGTERM a second before SIGKILL.
+//
+// The container of a `docker run` or `podman run` can outlast that signal, so it is stopped through its engine, and the
+// next start waits for that. It must publish the port of the replica or process, have been created after that started,
+// and have the command's image. So one on the host's network, or that of a job, stays.
 package process
 
 import (

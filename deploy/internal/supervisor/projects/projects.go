@@ -1,6 +1,10 @@
 // Package projects adds projects to a running stack, reloads them and removes them. A project is a directory whose
 // `slimfaas up` is connected as a client. The package gives each project the names, host names and ports with which it
 // can run beside the others.
+//
+// A project keeps its names between runs, and a host name stays with the running function that had it first. A name
+// that the user chooses is taken over from a stopped project without stored work, whose logs and finished job runs
+// under that name are deleted.
 package projects
 
 import (

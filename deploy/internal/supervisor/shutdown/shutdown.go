@@ -3,7 +3,12 @@
 //
 // Beyond what DependsOn declares, the order follows the programs' sockets. A worker that has no open connection to its
 // store looks like a store itself if it listens or runs in a container, and can then stop after the real one. A script
-// counts as listening if a server uses a port that belongs to none of the project's programs.
+// counts as listening if a server uses a port that belongs to none of the project's programs. On macOS, Unix
+// sockets are not seen.
+//
+// Each step has its own grace period, and a program that ignores SIGTERM can take two of them. When the whole stack
+// stops, a TCP function waits for its clients to disconnect, and a job run for its queries, for at most EDGE_DRAIN in
+// all.
 package shutdown
 
 import (

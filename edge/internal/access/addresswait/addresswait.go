@@ -6,6 +6,21 @@
 // A caller is held for at most 5 s. A publisher is not held for a replica that is younger than its connection, which
 // therefore cannot have opened it. Nor is it held if the edge already knows its address, such as that of an older pod
 // in a namespace that a TCP port admits, or the gateway in EDGE_OPERATOR_CIDRS.
+//
+// # New pods
+//
+// Until Kubernetes reports a pod's address, an edge cannot tell that pod from an unassigned caller. So an unknown
+// caller is held too if a short name in its request would mean something else to that pod, and gets 503 if the address
+// is still missing afterwards. These requests are served all the same:
+//
+//   - At once, one that has a full name or a host name, or that comes through a trusted proxy, on a connection that is
+//     older than the pod, or from a public address while all pods have private ones.
+//   - One from a running pod in a watched namespace, or from the node of one. It is held for up to 3 s if the late pod
+//     has just been scheduled.
+//   - One from an address that called this edge before the pod was scheduled, unless that was the address of a pod
+//     which has ended. It is held in the same way, or for up to 5 s if not all namespaces are watched. An edge forgets
+//     these callers when it restarts.
+//   - After up to 5 s, one that has X-Forwarded-For.
 package addresswait
 
 import (
@@ -21,7 +36,7 @@ import (
 const (
 	waitTimeout = 5 * time.Second
 	maxWaiters  = 100
-	// maxNewPodWaiters is higher, because outside callers are held too, and most are refused if they cannot be.
+	// maxNewPodWaiters is higher, because unassigned callers are held too, and most are refused if they cannot be.
 	maxNewPodWaiters = 10_000
 )
 

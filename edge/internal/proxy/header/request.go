@@ -2,6 +2,10 @@
 // what the caller sees of the function's response. Sync calls, async calls and events follow the same rules.
 // The package does no I/O.
 //
+// From a replica that relays a request to a port or Service, the edge keeps only X-Forwarded-For, with the replica's
+// address appended, X-Forwarded-Proto and X-Forwarded-Host. These never decide access. Because some servers treat "_"
+// as "-", it drops headers such as X_Forwarded_For, which would be mistaken for one of its own.
+//
 // Contrary to RFC 9110, the edge adds no Via, ignores Max-Forwards, and sends "TE: trailers" without "Connection: TE".
 package header
 

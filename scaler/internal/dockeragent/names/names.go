@@ -4,6 +4,16 @@
 // Every service has a qualified name, such as app.wiki, and at most one project has the short name, app. The queue
 // stores calls under the function's name, so that name never changes while the function serves calls. Its other name
 // is an alias. The package does no I/O.
+//
+// A project keeps its short names while it is down. A new service can take one that has no container and nothing
+// stored. If several services claim one entry of SlimFaas/Host, or one port of SlimFaas/Listen, three rules choose:
+//
+//  1. A name or port that never had an owner goes to the service with the oldest container.
+//  2. Otherwise it passes only to a running container, and only while its owner is absent. An owner is absent if its
+//     containers or its project directory are gone, or if it has lost the label.
+//  3. An owner that returns within 24 hours gets it back.
+//
+// The agent records the owners of names in names.json, and those of host names and ports in owners.json.
 package names
 
 import (

@@ -51,9 +51,9 @@
 // race can bypass the check.
 //
 // The leader lists the workloads that it scaled to 0 in a ConfigMap, with their UID and generation. If one has changed
-// two or more times unobserved, the user may have set the zero, so the scaler leaves it alone. An annotation on the
-// workload would need the permission to patch Deployments. Owning spec.replicas in managedFields would make a user's
-// server-side apply conflict while the function sleeps.
+// two or more times unobserved, the user may have set the zero, so the scaler leaves it alone, with the Event
+// NotRestored. An annotation on the workload would need the permission to patch Deployments. Owning spec.replicas in
+// managedFields would make a user's server-side apply conflict while the function sleeps.
 //
 // A follower has no annotation from which its count could be read, so its record is saved before it is scaled down, and
 // is kept through unobserved changes.
