@@ -123,7 +123,7 @@ services:
       EDGE_BUS_URLS: tls://queue-0:4222,tls://queue-1:4222,tls://queue-2:4222
       EDGE_SECRETS_DIR: /secrets
       EDGE_INTERNAL_ON_PUBLIC: "true"
-      EDGE_OPERATOR_CIDRS: gateway # this machine, through the second port below
+      EDGE_OPERATOR_CIDRS: gateway # this machine, through the internal port below
       EDGE_PUBLISHED_PORTS: "${EDGE_PORTS:-30021}:5000,${EDGE_OPERATOR_PORTS:-30031}:5001" # must match ports below
       EDGE_CORS_BY_DEFAULT: "${EDGE_CORS_BY_DEFAULT:-true}"
       EDGE_DRAIN: 15s

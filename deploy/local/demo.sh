@@ -26,7 +26,7 @@ curl -H 'Prefer: return=representation' -d hello $url/publish-event/fibo-public
 # A private function gets 404 on this public port, even from your machine. The response names the port that serves it.
 curl -i $url/function/fibonacci4/hello/world
 
-# A job runs a command. The rest of the line waits for its output, which only the second port shows.
+# A job runs a command. The rest of the line waits for its output, which only the internal port shows.
 curl -s -H 'Content-Type: application/json' -d '{"Args":["30"]}' $url/job/fibonacci | cut -d '"' -f 4 | xargs -I{} curl -s '$second_url/job/fibonacci/{}?wait=60s'
 
 # The cluster: its edges, its queue nodes, and which queue node and which scaler lead.

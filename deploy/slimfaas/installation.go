@@ -33,7 +33,7 @@ type installation struct {
 // localTarget is the local stack that a command addresses.
 type localTarget struct {
 	local.Stack
-	url   string    // of an edge's internal listener
+	url   string    // of an edge's internal port
 	scope *up.Scope // nil if names are taken as they are
 
 	// unknownNameErrs says, by resolved name, why the edge may not know it.
@@ -171,7 +171,7 @@ func findService(ctx context.Context) *localTarget {
 	return nil
 }
 
-// newLocalTarget addresses the edge that listens on port, or else the first. It uses that edge's internal listener,
+// newLocalTarget addresses the edge that listens on port, or else the first. It uses that edge's internal port,
 // because no other serves this machine as an operator.
 func newLocalTarget(stack local.Stack, port int, scope *up.Scope) *localTarget {
 	target := &localTarget{Stack: stack, url: stack.Status.URL, scope: scope}

@@ -71,7 +71,7 @@ func listClientCommands() string {
 }
 
 // newDefaultEdgeClient returns a client for the edge at SLIMFAAS_URL. If that variable is not set, the client connects
-// to the internal listener of the edge on this machine, which grants operator permissions to loopback
+// to the internal port of the edge on this machine, which grants operator permissions to loopback
 // callers.
 func newDefaultEdgeClient(environ []string) (*cli.Edge, error) {
 	address, apiKey := cli.EdgeFromEnv(environ)

@@ -50,7 +50,7 @@ func TestOnlyCurrentGatewayIsOperator(t *testing.T) {
 		}
 		rules := access.Rules{OperatorGateway: gateway}
 		identify := func(rules access.Rules, addr netip.Addr) access.Caller {
-			return rules.Identify(access.Request{PeerAddr: addr, Host: "localhost", OnInternalListener: true})
+			return rules.Identify(access.Request{PeerAddr: addr, Host: "localhost", OnInternalPort: true})
 		}
 		for _, current = range []string{"172.18.0.1", "172.19.0.1", "no route"} {
 			time.Sleep(gatewayTTL)

@@ -41,7 +41,7 @@ func startJob(t *testing.T, job, body string) (id string) {
 	return id
 }
 
-// waitForJobState polls the operator port until the run is in one of the given states.
+// waitForJobState polls the internal port until the run is in one of the given states.
 func waitForJobState(t *testing.T, job, id string, states ...string) (run jobRun) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {

@@ -294,7 +294,7 @@ func (s defaultStack) checkOwnPrograms(t *testing.T) {
 	}
 }
 
-// checkDirections checks that a refusal names the second port, and says the same of what does not exist.
+// checkDirections checks that a refusal names the internal port, and says the same of what does not exist.
 func (s defaultStack) checkDirections(t *testing.T) {
 	for _, route := range []string{"/function/", "/job/", "/data/sets/", "/explain/"} {
 		_, private := sendAsVisitor(t, http.MethodGet, s.publicAddr, route+"closed")

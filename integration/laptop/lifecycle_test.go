@@ -277,7 +277,7 @@ func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
 
 const dashboardPattern = `dashboard: (http://[^/\s]+)`
 
-// dashboardURL returns the address of the second port, as `up` prints it.
+// dashboardURL returns the address of the internal port, as `up` prints it.
 func (u *Up) dashboardURL() string {
 	u.t.Helper()
 	return u.awaitOutput(dashboardPattern)[1]

@@ -31,7 +31,7 @@ jobs:
 type checkout struct {
 	*Up
 	who       string
-	dashboard string // the address of the second port, once it has started
+	dashboard string // the address of the internal port, once it has started
 }
 
 func newCheckout(t *testing.T, m Machine, dir string) *checkout {

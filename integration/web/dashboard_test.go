@@ -114,7 +114,7 @@ func jsFocusedText(text string) string {
 	return fmt.Sprintf("document.activeElement.innerText.trim().startsWith(%s)", jsString(text))
 }
 
-// dashboardURL returns the URL of an edge's internal listener, which serves the dashboard.
+// dashboardURL returns the URL of an edge's internal port, which serves the dashboard.
 func dashboardURL(c *cluster.Cluster, edge int) string {
 	return fmt.Sprintf("http://127.0.0.1:%d", c.Ports()[fmt.Sprint("edge-", edge)]["internal"])
 }

@@ -1,8 +1,23 @@
 // Package environment decides which Kubernetes namespace a short name means: the caller's, unless the caller names
 // another. Functions, workers, jobs, events and streams all use Rules.Resolve.
 //
-// An environment is a namespace with an annotated workload or CronJob. Each of its pods belongs to it. Every other
-// caller is an outside caller, whose namespace is "". A namespace selects among namesakes, and grants nothing.
+// An environment is a namespace that is annotated, or has an annotated workload or CronJob. Each of its pods belongs to
+// it. Every other caller is an unassigned caller, whose namespace is "". A namespace selects among namesakes, and
+// grants nothing.
+//
+// If a default namespace is set, an unassigned caller's short name means that one or SlimFaas's own. The latter's
+// events, streams, jobs and workers count if the default namespace has none of that name, and its functions and workers
+// take precedence over a Deployment or StatefulSet there.
+//
+// Without a default namespace, the short name of a Deployment or StatefulSet means only the one in SlimFaas's own
+// namespace. Any other short name means that namespace if it has the name, and otherwise the only one that has it.
+// Previews, and what the caller may not use, are left out.
+//
+// If namespaces trust each other, a function's short name means SlimFaas's own namespace. A job's means the caller's,
+// else SlimFaas's own, else the only one that has it.
+//
+// An event's own name may contain "@". A subscription with that exact name takes precedence, unless it would take the
+// event from the named namespace to a third one.
 //
 // The price is that the meaning of a short name depends on the caller's address, which Kubernetes reports only after a
 // pod has started, so edges hold unknown callers meanwhile, and refuse them if that takes too long. A header cannot
@@ -25,8 +40,8 @@ const (
 	RulesRecord = "job//namespaces"
 	// RecordPrefix, followed by its namespace, names the record that lists the pods of an environment.
 	RecordPrefix = "job//environment/"
-	// AddressesRecord names the record that holds the wire.OutsideAddresses.
-	AddressesRecord = "job//outside-addresses"
+	// AddressesRecord names the record that holds the wire.UnassignedAddresses.
+	AddressesRecord = "job//unassigned-addresses"
 )
 
 // NewPodTimeout is how long after a pod was scheduled edges refuse the short names of callers that may be that pod.
@@ -38,11 +53,12 @@ const NewPodTimeout = 5 * time.Minute
 type Rules struct {
 	// AreApart is true if several namespaces are watched, and they do not trust each other.
 	AreApart bool
-	// Own is the namespace in which SlimFaas runs. Default is the one that outside callers mean, or empty if none is set.
+	// Own is the namespace in which SlimFaas runs. Default is the one that unassigned callers mean, or empty if none is
+	// set.
 	Own, Default string
 	// OwnIsEnvironment is true if Own has an annotated workload or CronJob.
 	OwnIsEnvironment bool
-	// Previews lists, sorted, the namespaces that an outside caller's short name never means.
+	// Previews lists, sorted, the namespaces that an unassigned caller's short name never means.
 	Previews []string
 	// Environments lists, sorted, the other environments. A deleted one is missing, though its streams and workers' names
 	// may remain.
@@ -65,7 +81,7 @@ func RulesOf(record *wire.FunctionRecord) Rules {
 	}
 }
 
-// DefaultNamespace returns the namespace that outside callers prefer.
+// DefaultNamespace returns the namespace that unassigned callers prefer.
 func (r Rules) DefaultNamespace() string { return cmp.Or(r.Default, r.Own) }
 
 // Shared returns the namespace whose workers, jobs and streams serve all others, or "". It is SlimFaas's own, if that
@@ -77,9 +93,9 @@ func (r Rules) Shared() string {
 	return r.Own
 }
 
-// IsOpenToOutside reports whether an outside caller's short name can mean a namespace. If a default one is set, a name
-// that is missing there, even for a moment, must not move to another environment.
-func (r Rules) IsOpenToOutside(namespace string) bool {
+// IsOpenToUnassigned reports whether an unassigned caller's short name can mean a namespace. If a default one is set, a
+// name that is missing there, even for a moment, must not move to another environment.
+func (r Rules) IsOpenToUnassigned(namespace string) bool {
 	if _, isPreview := slices.BinarySearch(r.Previews, namespace); isPreview {
 		return false
 	}
@@ -107,13 +123,13 @@ func (r Rules) Resolve(kind Kind, caller string, candidates []string) (namespace
 	case caller != "" && slices.Contains(candidates, caller):
 		return caller, nil
 	case caller == "" || !r.AreApart:
-	case caller == shared && kind == Called: // a job run there is an outside caller
+	case caller == shared && kind == Called: // a job run there is an unassigned caller
 	case shared != "" && slices.Contains(candidates, shared):
 		return shared, nil
 	default:
 		return "", nil
 	}
-	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool { return !r.IsOpenToOutside(ns) })
+	eligible := slices.DeleteFunc(slices.Clone(candidates), func(ns string) bool { return !r.IsOpenToUnassigned(ns) })
 	slices.Sort(eligible)
 	eligible = slices.Compact(eligible)
 	if kind == Published && len(eligible) > 1 {
@@ -175,7 +191,7 @@ func (k Kind) Forms(name string, namespaces []string) string {
 // ExplainAmbiguous returns the detail of the 409 for an ambiguous name. noun is "job" or the like.
 func (k Kind) ExplainAmbiguous(noun, name string, namespaces []string) string {
 	return "The " + noun + " name " + name + " is ambiguous. Add the namespace: " + k.Forms(name, namespaces) +
-		". Or set SCALER_DEFAULT_NAMESPACE to the one that outside callers mean."
+		". Or set SCALER_DEFAULT_NAMESPACE to the one that callers of no environment mean."
 }
 
 // maxNamespaceLength is the limit of Kubernetes.

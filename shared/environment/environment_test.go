@@ -25,23 +25,23 @@ func TestResolve(t *testing.T) {
 		{"a preview gets its own", withDefault, Published, "pr-1", "prod pr-1", "pr-1"},
 		{"the shared namespace serves a pod", shared, Called, "staging", "prod system", "system"},
 		{"a pod publishes to the shared namespace", shared, Published, "staging", "prod system", "system"},
-		{"outside, a shared job after the default", withDefault, Called, "", "staging system", "system"},
+		{"unassigned, a shared job after the default", withDefault, Called, "", "staging system", "system"},
 		{"production is not shared", inProduction, Called, "staging", "prod", ""},
-		{"a shared job's run is an outside caller", shared, Called, "system", "prod", "prod"},
+		{"a shared job's run is an unassigned caller", shared, Called, "system", "prod", "prod"},
 		{"a shared job's run publishes to no environment", shared, Published, "system", "prod", ""},
-		{"outside, the default", withDefault, Called, "", "staging prod system", "prod"},
-		{"outside, SlimFaas's own unless set", inProduction, Published, "", "staging prod", "prod"},
-		{"outside, the only one", shared, Called, "", "staging staging", "staging"},
-		{"outside, no other than the default", withDefault, Called, "", "staging", ""},
-		{"outside, nothing is ambiguous with a default", withDefault, Published, "", "staging blog", ""},
-		{"outside, a shared worker while the default has none", withDefault, Published, "", "staging system", "system"},
+		{"unassigned, the default", withDefault, Called, "", "staging prod system", "prod"},
+		{"unassigned, SlimFaas's own unless set", inProduction, Published, "", "staging prod", "prod"},
+		{"unassigned, the only one", shared, Called, "", "staging staging", "staging"},
+		{"unassigned, no other than the default", withDefault, Called, "", "staging", ""},
+		{"unassigned, nothing is ambiguous with a default", withDefault, Published, "", "staging blog", ""},
+		{"unassigned, a shared worker while the default has none", withDefault, Published, "", "staging system", "system"},
 		{"a shared job's run reaches no other than the default", withDefault, Called, "system", "staging", ""},
-		{"outside, several", shared, Called, "", "staging prod staging", "prod staging"},
-		{"outside, not what a deleted namespace has left", shared, Published, "", "deleted prod", "prod"},
-		{"outside, a deleted namespace that may return", shared, Published, "", "deleted", "deleted"},
-		{"outside, never a preview", shared, Called, "", "pr-1", ""},
-		{"outside, a preview makes nothing ambiguous", shared, Called, "", "pr-1 prod", "prod"},
-		{"outside, a shared job", shared, Called, "", "prod system", "system"},
+		{"unassigned, several", shared, Called, "", "staging prod staging", "prod staging"},
+		{"unassigned, not what a deleted namespace has left", shared, Published, "", "deleted prod", "prod"},
+		{"unassigned, a deleted namespace that may return", shared, Published, "", "deleted", "deleted"},
+		{"unassigned, never a preview", shared, Called, "", "pr-1", ""},
+		{"unassigned, a preview makes nothing ambiguous", shared, Called, "", "pr-1 prod", "prod"},
+		{"unassigned, a shared job", shared, Called, "", "prod system", "system"},
 		{"a shared worker takes no environment's events", shared, Published, "", "prod system", "prod"},
 		{"a shared worker alone gets events", shared, Published, "", "pr-1 system", "system"},
 		{"with trust, one's own first", trusting, Called, "blog", "shop blog system", "blog"},
@@ -79,10 +79,10 @@ func TestShortNamesReachNoOtherEnvironment(t *testing.T) {
 		}
 		got, _ := rules.Resolve(kind, "", candidates)
 		if slices.Contains(rules.Previews, got) || (got != "" && !slices.Contains(candidates, got)) {
-			t.Fatalf("%+v: Resolve(%d, outside, %q) = %q, want a candidate that is no preview", rules, kind, candidates, got)
+			t.Fatalf("%+v: Resolve(%d, unassigned, %q) = %q, want a candidate that is no preview", rules, kind, candidates, got)
 		}
 		if got != "" && got != rules.Default && got != rules.Own {
-			t.Fatalf("%+v: Resolve(%d, outside, %q) = %q, want the default or SlimFaas's own", rules, kind, candidates, got)
+			t.Fatalf("%+v: Resolve(%d, unassigned, %q) = %q, want the default or SlimFaas's own", rules, kind, candidates, got)
 		}
 	}
 }

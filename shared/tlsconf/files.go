@@ -1,4 +1,4 @@
-// Package tlsconf provides mutual TLS between the programs, and the certificate of the public listener.
+// Package tlsconf provides mutual TLS between the programs, and the certificate of the public port.
 //
 // A program's certificate, key and trusted CAs are read from its secrets directory, and reloaded when the
 // files change. Both sides of every internal connection present a certificate. Its DNS names identify the

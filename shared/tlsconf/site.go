@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/filepoll"
 )
 
-// PublicCertificate is the server certificate of a public listener, which does not ask clients for
+// PublicCertificate is the server certificate of a public port, which does not ask clients for
 // certificates. Its files are reloaded when they change. It is safe for concurrent use.
 type PublicCertificate struct {
 	certFile, keyFile string
@@ -42,7 +42,7 @@ func OpenPublicCertificate(certFile, keyFile string, log *slog.Logger) (*PublicC
 		return nil, err
 	}
 	leaf := s.current.Load().certificate.Leaf
-	log.Info("the public listener uses TLS", "names", leaf.DNSNames, "until", leaf.NotAfter)
+	log.Info("the public port uses TLS", "names", leaf.DNSNames, "until", leaf.NotAfter)
 	s.warnIfExpiring()
 	return s, nil
 }

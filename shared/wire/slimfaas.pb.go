@@ -5458,7 +5458,7 @@ func (x *DiskStatus) GetCatchUpObstacle() string {
 // AccessSettings holds the settings of an edge that decide what external callers may do.
 type AccessSettings struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
-	LoopbackOnly      bool                   `protobuf:"varint,1,opt,name=loopback_only,json=loopbackOnly,proto3" json:"loopback_only,omitempty"` // neither the public listener nor that for workers is reachable from another machine
+	LoopbackOnly      bool                   `protobuf:"varint,1,opt,name=loopback_only,json=loopbackOnly,proto3" json:"loopback_only,omitempty"` // neither the public port nor that for workers is reachable from another machine
 	HasApiKeys        bool                   `protobuf:"varint,2,opt,name=has_api_keys,json=hasApiKeys,proto3" json:"has_api_keys,omitempty"`
 	PublicData        bool                   `protobuf:"varint,3,opt,name=public_data,json=publicData,proto3" json:"public_data,omitempty"`
 	OpenWorkers       bool                   `protobuf:"varint,4,opt,name=open_workers,json=openWorkers,proto3" json:"open_workers,omitempty"`
@@ -6985,8 +6985,8 @@ type FunctionRecord struct {
 	VacantHosts []string `protobuf:"bytes,157,rep,name=vacant_hosts,json=vacantHosts,proto3" json:"vacant_hosts,omitempty"`
 	// namespace_rules is set only in the record named environment.RulesRecord.
 	NamespaceRules *NamespaceRules `protobuf:"bytes,158,opt,name=namespace_rules,json=namespaceRules,proto3" json:"namespace_rules,omitempty"`
-	// outside_addresses is set only in the record named environment.AddressesRecord.
-	OutsideAddresses *OutsideAddresses `protobuf:"bytes,180,opt,name=outside_addresses,json=outsideAddresses,proto3" json:"outside_addresses,omitempty"`
+	// unassigned_addresses is set only in the record named environment.AddressesRecord.
+	UnassignedAddresses *UnassignedAddresses `protobuf:"bytes,180,opt,name=unassigned_addresses,json=unassignedAddresses,proto3" json:"unassigned_addresses,omitempty"`
 	// followers is set only in the records named with FollowersRecordPrefix, whose reason says why they run or sleep.
 	Followers []*Follower `protobuf:"bytes,200,rep,name=followers,proto3" json:"followers,omitempty"`
 	// in_preview is set if the function's Kubernetes Namespace is a preview.
@@ -7340,9 +7340,9 @@ func (x *FunctionRecord) GetNamespaceRules() *NamespaceRules {
 	return nil
 }
 
-func (x *FunctionRecord) GetOutsideAddresses() *OutsideAddresses {
+func (x *FunctionRecord) GetUnassignedAddresses() *UnassignedAddresses {
 	if x != nil {
-		return x.OutsideAddresses
+		return x.UnassignedAddresses
 	}
 	return nil
 }
@@ -7361,9 +7361,9 @@ func (x *FunctionRecord) GetInPreview() bool {
 	return false
 }
 
-// OutsideAddresses helps an edge to tell outside callers from a pod whose address is late. It is empty while there is
-// no such pod. An address has 4 or 16 bytes, and each list is sorted as byte strings.
-type OutsideAddresses struct {
+// UnassignedAddresses helps an edge to tell unassigned callers from a pod whose address is late. It is empty while
+// there is no such pod. An address has 4 or 16 bytes, and each list is sorted as byte strings.
+type UnassignedAddresses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Known         [][]byte               `protobuf:"bytes,1,rep,name=known,proto3" json:"known,omitempty"`                                         // of nodes, and of running pods that belong to no environment
 	Released      [][]byte               `protobuf:"bytes,2,rep,name=released,proto3" json:"released,omitempty"`                                   // of pods that have ended, so that a new pod may have them
@@ -7372,20 +7372,20 @@ type OutsideAddresses struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *OutsideAddresses) Reset() {
-	*x = OutsideAddresses{}
+func (x *UnassignedAddresses) Reset() {
+	*x = UnassignedAddresses{}
 	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *OutsideAddresses) String() string {
+func (x *UnassignedAddresses) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*OutsideAddresses) ProtoMessage() {}
+func (*UnassignedAddresses) ProtoMessage() {}
 
-func (x *OutsideAddresses) ProtoReflect() protoreflect.Message {
+func (x *UnassignedAddresses) ProtoReflect() protoreflect.Message {
 	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -7397,26 +7397,26 @@ func (x *OutsideAddresses) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use OutsideAddresses.ProtoReflect.Descriptor instead.
-func (*OutsideAddresses) Descriptor() ([]byte, []int) {
+// Deprecated: Use UnassignedAddresses.ProtoReflect.Descriptor instead.
+func (*UnassignedAddresses) Descriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
-func (x *OutsideAddresses) GetKnown() [][]byte {
+func (x *UnassignedAddresses) GetKnown() [][]byte {
 	if x != nil {
 		return x.Known
 	}
 	return nil
 }
 
-func (x *OutsideAddresses) GetReleased() [][]byte {
+func (x *UnassignedAddresses) GetReleased() [][]byte {
 	if x != nil {
 		return x.Released
 	}
 	return nil
 }
 
-func (x *OutsideAddresses) GetCoversAllPods() bool {
+func (x *UnassignedAddresses) GetCoversAllPods() bool {
 	if x != nil {
 		return x.CoversAllPods
 	}
@@ -10104,7 +10104,7 @@ type DemandReport struct {
 	HasLeadingScaler bool `protobuf:"varint,111,opt,name=has_leading_scaler,json=hasLeadingScaler,proto3" json:"has_leading_scaler,omitempty"`
 	// The next two have at most 10 entries each, and are set only with with_health.
 	SharedStreams  []*NameInNamespaces `protobuf:"bytes,120,rep,name=shared_streams,json=sharedStreams,proto3" json:"shared_streams,omitempty"`    // streams that several environments use
-	AmbiguousNames []*NameInNamespaces `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"` // short names for which outside callers get 409
+	AmbiguousNames []*NameInNamespaces `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"` // short names for which unassigned callers get 409
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -12349,7 +12349,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xaa\x0f\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xb3\x0f\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -12399,12 +12399,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"stopped_by\x18\x9b\x01 \x01(\tR\tstoppedBy\x12,\n" +
 	"\x12stopped_at_unix_ms\x18\x9c\x01 \x01(\x03R\x0fstoppedAtUnixMs\x12\"\n" +
 	"\fvacant_hosts\x18\x9d\x01 \x03(\tR\vvacantHosts\x12E\n" +
-	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\x12K\n" +
-	"\x11outside_addresses\x18\xb4\x01 \x01(\v2\x1d.slimfaas.v1.OutsideAddressesR\x10outsideAddresses\x124\n" +
+	"\x0fnamespace_rules\x18\x9e\x01 \x01(\v2\x1b.slimfaas.v1.NamespaceRulesR\x0enamespaceRules\x12T\n" +
+	"\x14unassigned_addresses\x18\xb4\x01 \x01(\v2 .slimfaas.v1.UnassignedAddressesR\x13unassignedAddresses\x124\n" +
 	"\tfollowers\x18\xc8\x01 \x03(\v2\x15.slimfaas.v1.FollowerR\tfollowers\x12\x1e\n" +
 	"\n" +
-	"in_preview\x18\x9f\x01 \x01(\bR\tinPreview\"l\n" +
-	"\x10OutsideAddresses\x12\x14\n" +
+	"in_preview\x18\x9f\x01 \x01(\bR\tinPreview\"o\n" +
+	"\x13UnassignedAddresses\x12\x14\n" +
 	"\x05known\x18\x01 \x03(\fR\x05known\x12\x1a\n" +
 	"\breleased\x18\x02 \x03(\fR\breleased\x12&\n" +
 	"\x0fcovers_all_pods\x18\x03 \x01(\bR\rcoversAllPods\"\xca\x01\n" +
@@ -13047,7 +13047,7 @@ var file_slimfaas_proto_goTypes = []any{
 	(*BackupEnd)(nil),            // 94: slimfaas.v1.BackupEnd
 	(*Version)(nil),              // 95: slimfaas.v1.Version
 	(*FunctionRecord)(nil),       // 96: slimfaas.v1.FunctionRecord
-	(*OutsideAddresses)(nil),     // 97: slimfaas.v1.OutsideAddresses
+	(*UnassignedAddresses)(nil),  // 97: slimfaas.v1.UnassignedAddresses
 	(*NamespaceRules)(nil),       // 98: slimfaas.v1.NamespaceRules
 	(*FailedStart)(nil),          // 99: slimfaas.v1.FailedStart
 	(*OperatorStop)(nil),         // 100: slimfaas.v1.OperatorStop
@@ -13203,7 +13203,7 @@ var file_slimfaas_proto_depIdxs = []int32{
 	100, // 89: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
 	99,  // 90: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
 	98,  // 91: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
-	97,  // 92: slimfaas.v1.FunctionRecord.outside_addresses:type_name -> slimfaas.v1.OutsideAddresses
+	97,  // 92: slimfaas.v1.FunctionRecord.unassigned_addresses:type_name -> slimfaas.v1.UnassignedAddresses
 	102, // 93: slimfaas.v1.FunctionRecord.followers:type_name -> slimfaas.v1.Follower
 	10,  // 94: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
 	108, // 95: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe

@@ -8,7 +8,7 @@ imagePullSecrets: []
 # The namespaces whose workloads can be functions: [shop, blog], or ["*"] for all. Empty: the release's namespace.
 # The chart grants the scaler its permissions there, so the namespaces must exist.
 watchNamespaces: []
-# With several namespaces, the one that an outside caller's short name means, such as production. Such a name then
+# With several namespaces, the one that a webhook's short name means, such as production. Such a name then
 # reaches no other namespace, apart from the release's.
 defaultNamespace: ""
 

@@ -19,7 +19,7 @@ services:
     pull_policy: never # another image of this name must not get the Docker socket
     restart: unless-stopped
     networks: [slimfaas]
-    # The API and the dashboard. Keep 127.0.0.1, because anyone who reaches the second port is an operator.
+    # The API and the dashboard. Keep 127.0.0.1, because anyone who reaches the internal port is an operator.
     ports: ["127.0.0.1:30021:5000", "127.0.0.1:30031:5001"]
     environment:
       EDGE_OPERATOR_CIDRS: gateway

@@ -12,7 +12,7 @@ services:
     build: {context: ../../.., dockerfile: deploy/Dockerfile, target: slimfaas} # only if the image is missing
     pull_policy: never # another image of this name must not get the Docker socket
     restart: unless-stopped
-    # The API and the dashboard. Keep 127.0.0.1, because anyone who reaches the second port is an operator.
+    # The API and the dashboard. Keep 127.0.0.1, because anyone who reaches the internal port is an operator.
     ports: ["127.0.0.1:30021:5000", "127.0.0.1:30031:5001"]
     environment:
       EDGE_OPERATOR_CIDRS: gateway

@@ -1,11 +1,3 @@
-// Package access is the edge's access policy.
-//
-// Rules.Identify finds out what a request's address grants, NewPrincipal adds its API keys, and Decide says whether
-// that principal may perform an action on a resource. testdata/decisions.txt shows the result for every route.
-//
-// An internal caller may call private functions, and an operator may inspect and control the installation. Any web
-// page can make a browser send requests from the browser's address, so requests from web pages get neither
-// permission. The package does no I/O.
 package access
 
 import (
@@ -17,7 +9,7 @@ import (
 )
 
 // Rules holds the configured networks and host names. With the zero value, no proxy is trusted, and only
-// 127.0.0.1 and ::1 on the internal listener have permissions.
+// 127.0.0.1 and ::1 on the internal port have permissions.
 type Rules struct {
 	// IsLocalStack is true if the functions are processes on the edge's machine. TCP ports then admit its programs.
 	IsLocalStack bool
@@ -27,11 +19,11 @@ type Rules struct {
 	NamedProxies NamedProxies
 	// InternalNetworks are the networks whose callers are internal.
 	InternalNetworks []netip.Prefix
-	// OperatorNetworks are the networks whose callers are operators on the internal listener.
+	// OperatorNetworks are the networks whose callers are operators on the internal port.
 	OperatorNetworks []netip.Prefix
 	// OperatorGateway returns one more such address, which may change or be zero. It may be nil.
 	OperatorGateway func() netip.Addr
-	// OperatorsOnPublic makes loopback callers operators on the public listener too, if InternalNetworks
+	// OperatorsOnPublic makes loopback callers operators on the public port too, if InternalNetworks
 	// includes loopback.
 	OperatorsOnPublic bool
 	// EdgeHostNames are additional host names of this edge, in lower case. See Identify for the names that
@@ -58,8 +50,8 @@ type Request struct {
 	FetchSite, Origin string
 	// UserAgent is the User-Agent header.
 	UserAgent string
-	// OnInternalListener is true if the request arrived on the internal listener.
-	OnInternalListener bool
+	// OnInternalPort is true if the request arrived on the internal port.
+	OnInternalPort bool
 	// OnStackPort is true if it arrived on a port that a local stack gives to its programs as SLIMFAAS_URL.
 	OnStackPort bool
 	// OnPort is true if it arrived on a function's port. If that is the port of a Kubernetes Service, ServiceHost is
@@ -79,7 +71,7 @@ type Caller struct {
 	// is not trusted or sets no X-Forwarded-For, or a function that passes its caller's headers on.
 	isLocalProxy bool
 	// isLocal is true if the request is from this machine and for a name of the edge, as far as it shows. A tunnel's
-	// visitor can look the same, so this grants nothing but directions to the internal listener.
+	// visitor can look the same, so this grants nothing but directions to the internal port.
 	isLocal bool
 	// mayBeProxy is true if Addr forwards the request, and is a local proxy, or could be a named proxy that
 	// DNS does not show yet, or no longer. Its visitors must not get the permissions of its address.
@@ -90,13 +82,13 @@ type Caller struct {
 	// permissions from its address, even if a function's replica has the same address.
 	fromWebPage bool
 	// isInternal is true if the caller may call every private function: it is in InternalNetworks, a program of this
-	// machine on the internal listener or a stack's port, or a process of a local function or job run. A pod or container
+	// machine on the internal port or a stack's port, or a process of a local function or job run. A pod or container
 	// is not covered by this field: it may call only the private functions of its own namespace.
 	isInternal bool
 	// isOperator is true if the caller's address makes it an operator. NewPrincipal also sets it for
 	// callers that present an operator's API key.
-	isOperator         bool
-	onInternalListener bool
+	isOperator     bool
+	onInternalPort bool
 	// onStackPort is true on the SLIMFAAS_URL of a local stack's trusted programs, under a name of the edge.
 	onStackPort bool
 	// mayBeRelay is true on a function's port, unless the peer is configured as a proxy.
@@ -110,7 +102,7 @@ type Caller struct {
 // of EdgeHostNames. This defends against DNS rebinding, where a web page makes its own host name resolve to
 // the edge, so that the Host header is the only sign that a request comes from that page.
 //
-// Loopback grants nothing on the public listener unless InternalNetworks lists it, because proxies and tunnels connect
+// Loopback grants nothing on the public port unless InternalNetworks lists it, because proxies and tunnels connect
 // from there too.
 func (r Rules) Identify(request Request) Caller {
 	peer := normalizeAddr(request.PeerAddr)
@@ -120,7 +112,7 @@ func (r Rules) Identify(request Request) Caller {
 	}
 	caller.isLocalProxy = caller.Addr.IsLoopback() && isForwardedForOtherMachine(request)
 	caller.mayBeProxy = caller.mayBeProxy || caller.isLocalProxy
-	caller.onInternalListener = request.OnInternalListener
+	caller.onInternalPort = request.OnInternalPort
 	caller.mayBeRelay = request.OnPort && !caller.ViaTrustedProxy && !r.hasProxyName(caller.Addr)
 
 	// A loopback address that a proxy reports is on the proxy's machine, and gets no more than the proxy's own.
@@ -131,7 +123,7 @@ func (r Rules) Identify(request Request) Caller {
 		isServiceHostOfProgram(request)
 	caller.onStackPort = request.OnStackPort && hostIsTrusted
 	isOnThisMachine := callerIs(IsLocalhost)
-	hasOperatorAddress := request.OnInternalListener && callerIs(r.isOperatorAddress)
+	hasOperatorAddress := request.OnInternalPort && callerIs(r.isOperatorAddress)
 	caller.isLocal = isOnThisMachine && hostIsTrusted && !caller.mayBeProxy
 	switch {
 	case isFromWebPage(request):
@@ -146,9 +138,9 @@ func (r Rules) Identify(request Request) Caller {
 		return caller
 	}
 	inInternalNetwork := callerIs(func(a netip.Addr) bool { return anyPrefixContains(r.InternalNetworks, a) })
-	onLocalPort := request.OnInternalListener || request.OnStackPort
+	onLocalPort := request.OnInternalPort || request.OnStackPort
 	caller.isInternal = inInternalNetwork || (onLocalPort && isOnThisMachine)
-	if request.OnInternalListener {
+	if request.OnInternalPort {
 		caller.isOperator = hasOperatorAddress
 	} else {
 		caller.isOperator = r.OperatorsOnPublic && caller.Addr.IsLoopback() && inInternalNetwork
@@ -186,8 +178,8 @@ func isLoopbackAlias(host string) bool {
 }
 
 // isFromWebPage reports whether the request's Sec-Fetch-Site or Origin header shows that a web page sent it.
-// Same-origin requests on the internal listener do not count, because they come from the dashboard.
-// Same-origin requests on the public listener do count, because they come from pages that functions serve. A
+// Same-origin requests on the internal port do not count, because they come from the dashboard.
+// Same-origin requests on the public port do count, because they come from pages that functions serve. A
 // URL typed into the address bar has Sec-Fetch-Site: none, and clients other than browsers send neither
 // header.
 func isFromWebPage(r Request) bool {
@@ -195,7 +187,7 @@ func isFromWebPage(r Request) bool {
 	case "cross-site", "same-site":
 		return true
 	case "same-origin":
-		if !r.OnInternalListener {
+		if !r.OnInternalPort {
 			return true
 		}
 	}
@@ -203,7 +195,7 @@ func isFromWebPage(r Request) bool {
 		return false
 	}
 	_, authority, _ := strings.Cut(r.Origin, "://") // empty for the origin "null"
-	return !r.OnInternalListener || !strings.EqualFold(authority, r.Host)
+	return !r.OnInternalPort || !strings.EqualFold(authority, r.Host)
 }
 
 // isTrustedHost reports whether a Host header allows the caller's address to grant permissions. It accepts

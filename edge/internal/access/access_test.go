@@ -88,7 +88,7 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 		name                    string
 		rules                   access.Rules
 		peer                    string
-		onInternalListener      bool
+		onInternalPort          bool
 		host, fetchSite, origin string
 		want                    string
 		userAgent               string
@@ -97,7 +97,7 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 		{"URL typed into the address bar", laptopRules, "127.0.0.1", false, "localhost:30021", "none", "", both, ""},
 		{"cross-site page", laptopRules, "127.0.0.1", false, "127.0.0.1:30021", "cross-site", "", neither, ""},
 		{"same-site page on another port", laptopRules, "127.0.0.1", false, "127.0.0.1:30021", "same-site", "", neither, ""},
-		{"same-origin page on the public listener", laptopRules, "127.0.0.1", false, "127.0.0.1:30021", "same-origin", "",
+		{"same-origin page on the public port", laptopRules, "127.0.0.1", false, "127.0.0.1:30021", "same-origin", "",
 			neither, ""},
 		{"foreign Origin without Sec-Fetch-Site", laptopRules, "127.0.0.1", false, "127.0.0.1:30021", "",
 			"https://evil.example",
@@ -113,19 +113,19 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 			"", both, ""},
 		{"IPv6", access.Rules{}, "::1", true, "[::1]:5001", "", "", both, ""},
 		{"no Host at all", laptopRules, "127.0.0.1", false, "", "", "", both, ""},
-		{"dashboard page on the internal listener", laptopRules, "127.0.0.1", true, "127.0.0.1:5001", "same-origin",
+		{"dashboard page on the internal port", laptopRules, "127.0.0.1", true, "127.0.0.1:5001", "same-origin",
 			"http://127.0.0.1:5001", both, ""},
 		{"kubectl port-forward", clusterRules, "127.0.0.1", true, "localhost:5001", "", "", both, ""},
 		{"cross-site page through a port-forward", clusterRules, "127.0.0.1", true, "localhost:5001", "cross-site", "",
 			neither, ""},
-		{"loopback peer (sidecar) on the public listener", clusterRules, "127.0.0.1", false, "localhost:5000", "", "",
+		{"loopback peer (sidecar) on the public port", clusterRules, "127.0.0.1", false, "localhost:5000", "", "",
 			neither, ""},
-		{"sidecar on the internal listener", clusterRules, "127.0.0.6", true, "localhost:5001", "", "", neither, ""},
-		{"local stack's public listener", localRules, "127.0.0.1", false, "localhost:30021", "", "", neither, ""},
-		{"local stack's internal listener", localRules, "127.0.0.1", true, "localhost:30031", "", "", both, ""},
-		{"operator network on the internal listener", clusterRules, "172.18.0.1", true, "127.0.0.1:5001", "", "",
+		{"sidecar on the internal port", clusterRules, "127.0.0.6", true, "localhost:5001", "", "", neither, ""},
+		{"local stack's public port", localRules, "127.0.0.1", false, "localhost:30021", "", "", neither, ""},
+		{"local stack's internal port", localRules, "127.0.0.1", true, "localhost:30031", "", "", both, ""},
+		{"operator network on the internal port", clusterRules, "172.18.0.1", true, "127.0.0.1:5001", "", "",
 			operator, ""},
-		{"operator network on the public listener", clusterRules, "172.18.0.1", false, "127.0.0.1:5000", "", "",
+		{"operator network on the public port", clusterRules, "172.18.0.1", false, "127.0.0.1:5000", "", "",
 			neither, ""},
 		{"internal network without OperatorsOnPublic", access.Rules{InternalNetworks: loopback}, "127.0.0.1",
 			false, "e", "", "",
@@ -138,12 +138,12 @@ func TestWebPagesGetNoPermissions(t *testing.T) {
 		{"an operator's browser", clusterRules, "172.18.0.1", true, "172.18.0.2:5001", "", "", operator, browserAgent},
 	} {
 		caller := c.rules.Identify(access.Request{
-			PeerAddr:           netip.MustParseAddr(c.peer),
-			Host:               c.host,
-			FetchSite:          c.fetchSite,
-			Origin:             c.origin,
-			UserAgent:          c.userAgent,
-			OnInternalListener: c.onInternalListener,
+			PeerAddr:       netip.MustParseAddr(c.peer),
+			Host:           c.host,
+			FetchSite:      c.fetchSite,
+			Origin:         c.origin,
+			UserAgent:      c.userAgent,
+			OnInternalPort: c.onInternalPort,
 		})
 		got := strings.TrimSpace(
 			map[bool]string{true: internal}[caller.IsInternal()] + " " + map[bool]string{true: operator}[caller.IsOperator()])
@@ -323,10 +323,10 @@ func TestBrowserGetsNoPermissionsAtLoopbackAliases(t *testing.T) {
 	for _, host := range []string{"0.0.0.0:30031", "[::]:30031", "[::ffff:7f00:1]:30031"} {
 		for agent, wantPermissions := range map[string]bool{"Mozilla/5.0": false, "curl/8": true} {
 			request := access.Request{
-				PeerAddr:           access.ParsePeer("127.0.0.1:1"),
-				Host:               host,
-				UserAgent:          agent,
-				OnInternalListener: true,
+				PeerAddr:       access.ParsePeer("127.0.0.1:1"),
+				Host:           host,
+				UserAgent:      agent,
+				OnInternalPort: true,
 			}
 			c := (access.Rules{}).Identify(request)
 			if got := c.IsOperator(); got != wantPermissions {

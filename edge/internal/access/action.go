@@ -51,7 +51,7 @@ const (
 	SeeDependencies // the name of a paused dependency
 	SeeFailures     // why a call has failed or is waiting
 	SeeOutput       // what a function's replicas have printed, where a status quotes it; see Restricted
-	SeeInternalPort // the port of the internal listener, even if it is not published
+	SeeInternalPort // the number of the internal port, even if it is not published
 	SeeRunOutput    // what a job run has printed
 	SeeRunResults   // in the list of jobs, how their last runs have ended
 )

@@ -23,10 +23,10 @@ func TestLookalikeServiceNameGivesBrowsersNoPermissions(t *testing.T) {
 		{"127.0.0.1", "edge.svc.corp.example", "Mozilla/5.0", true},
 	} {
 		got := rules.Identify(Request{
-			PeerAddr:           netip.MustParseAddr(c.peer),
-			OnInternalListener: true,
-			Host:               c.host,
-			UserAgent:          c.userAgent,
+			PeerAddr:       netip.MustParseAddr(c.peer),
+			OnInternalPort: true,
+			Host:           c.host,
+			UserAgent:      c.userAgent,
 		})
 		if got.IsOperator() != c.wantOperator {
 			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.userAgent, got.IsOperator(), c.wantOperator)

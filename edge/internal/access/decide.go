@@ -37,9 +37,9 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 	case ReadStatus, FindCall, ReportResult, ListJobs:
 		return Allow
 	case ReadMetrics:
-		return allowIf(p.onInternalListener || p.isInternalToAny())
+		return allowIf(p.onInternalPort || p.isInternalToAny())
 	case LoadDashboard:
-		return allowIf(p.onInternalListener)
+		return allowIf(p.onInternalPort)
 	case Operate:
 		return Deny
 	case Call:
@@ -193,7 +193,7 @@ func decideData(p *Principal, r Resource) Decision {
 func maySee(p *Principal, action Action, f Function) bool {
 	switch action {
 	case SeeVersion:
-		return p.onInternalListener || p.isInternal || p.isOperator
+		return p.onInternalPort || p.isInternal || p.isOperator
 	case SeeReplicaCount:
 		if f != nil && f.Spec().DefaultVisibility == function.Public {
 			return true

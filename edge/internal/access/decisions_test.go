@@ -17,7 +17,7 @@ type row struct {
 	// requests are separated by commas. Each is a method and a target, or only a target, which stands for all the
 	// methods of its route.
 	requests  string
-	entrances []entrance // the default is the public and the internal listener
+	entrances []entrance // the default is the public and the internal port
 	headers   []string
 	proxies   access.NamedProxies
 	shows     string // if set, a permitted request counts as "yes" only if its response contains this text
@@ -137,7 +137,7 @@ const legend = `
 The first line of a row has the default settings. The other lines show only what differs: another entrance from the
 first line, "keys" and "open" from the same entrance by default, and "open keys" from "keys".
   keys   EDGE_API_KEYS_FILE is set
-  open   data, streams and workers are public, and the operator routes are on the public listener
+  open   data, streams and workers are public, and the operator routes are on the public port
 
 A number is the status of a refusal. Anything but "no" and "dead" (a dead letter) is a permission:
   int, key, ext   as an internal caller, a key's holder or an external caller; for jobs, the queue decides by that

@@ -64,7 +64,7 @@ func TestManualShowsThePolicy(t *testing.T) {
 	testkit.CompareOutput(t, page, before+marker+table.String()+"\n"+after)
 }
 
-// permits reports whether a request to the internal listener succeeds.
+// permits reports whether a request to the internal port succeeds.
 func (e *edge) permits(host byte, request string, headers ...string) bool {
 	method, target, _ := strings.Cut(request, " ")
 	sent := newRequest(method, target, slices.Concat(webSocket, headers))

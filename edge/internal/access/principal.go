@@ -8,7 +8,7 @@ type Settings struct {
 	PublicData             bool // external callers may use /data
 	PublicStreams          bool // external callers may read and administer public streams
 	OpenWorkers            bool // anyone may connect as a worker
-	OperatorRoutesOnPublic bool // the public listener serves the operator routes too
+	OperatorRoutesOnPublic bool // the public port serves the operator routes too
 }
 
 // A Directory is a read-only view of the addresses of replicas and job runs. *replica.Set implements it.
@@ -126,7 +126,7 @@ func (p *Principal) operates() bool {
 	if !p.isOperator {
 		return false
 	}
-	return p.onInternalListener || p.settings.OperatorRoutesOnPublic
+	return p.onInternalPort || p.settings.OperatorRoutesOnPublic
 }
 
 // lacksKey reports whether the edge has API keys, and the principal has sent none of them.

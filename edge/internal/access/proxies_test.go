@@ -103,21 +103,21 @@ func TestLoopbackCallerThatForwardsForOtherMachineIsExternal(t *testing.T) {
 		{peer: trusted, forwardedFor: []string{"203.0.113.7, ::1"}, wantExternal: true},
 		{peer: trusted, forwardedFor: []string{"203.0.113.7", "127.0.0.1"}, wantExternal: true},
 	} {
-		for _, onInternalListener := range []bool{false, true} {
+		for _, onInternalPort := range []bool{false, true} {
 			caller := rules.Identify(access.Request{
-				PeerAddr:           netip.MustParseAddr(c.peer),
-				ForwardedFor:       c.forwardedFor,
-				RealIP:             c.realIP,
-				HasForwarded:       c.hasForwarded,
-				Host:               "localhost",
-				OnInternalListener: onInternalListener,
+				PeerAddr:       netip.MustParseAddr(c.peer),
+				ForwardedFor:   c.forwardedFor,
+				RealIP:         c.realIP,
+				HasForwarded:   c.hasForwarded,
+				Host:           "localhost",
+				OnInternalPort: onInternalPort,
 			})
 			for name, got := range map[string]bool{
 				"not internal": !caller.IsInternal(),
 				"no operator":  !caller.IsOperator(),
 			} {
 				if got != c.wantExternal {
-					t.Errorf("%+v, internal listener %t: %s = %t, want %t", c, onInternalListener, name, got, c.wantExternal)
+					t.Errorf("%+v, internal port %t: %s = %t, want %t", c, onInternalPort, name, got, c.wantExternal)
 				}
 			}
 		}
@@ -141,13 +141,13 @@ func TestTrustingProxyGrantsNothing(t *testing.T) {
 	}
 	for range 20_000 {
 		request := access.Request{
-			PeerAddr:           netip.MustParseAddr(pick("127.0.0.1", "127.0.0.6", "192.0.2.1")),
-			ForwardedFor:       addressList(),
-			RealIP:             addressList(),
-			HasForwarded:       random.IntN(4) == 0,
-			Host:               pick("localhost", "192.0.2.10", "app.example.com"),
-			OnInternalListener: random.IntN(2) == 0,
-			OnStackPort:        random.IntN(4) == 0,
+			PeerAddr:       netip.MustParseAddr(pick("127.0.0.1", "127.0.0.6", "192.0.2.1")),
+			ForwardedFor:   addressList(),
+			RealIP:         addressList(),
+			HasForwarded:   random.IntN(4) == 0,
+			Host:           pick("localhost", "192.0.2.10", "app.example.com"),
+			OnInternalPort: random.IntN(2) == 0,
+			OnStackPort:    random.IntN(4) == 0,
 		}
 		rules := access.Rules{InternalNetworks: networks(), OperatorNetworks: networks(), OperatorsOnPublic: true}
 		untrusted := rules.Identify(request)

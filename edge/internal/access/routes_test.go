@@ -80,9 +80,9 @@ func (e *edge) registerRoutes(isOpen bool) {
 	}
 	streamapi.Register(e.API, streamRoutes)
 	e.workers = workerapi.Register(e.API, workerapi.Routes{
-		Hub:              fakeHub{e},
-		AllowAnyone:      isOpen,
-		OnPublicListener: true,
+		Hub:          fakeHub{e},
+		AllowAnyone:  isOpen,
+		OnPublicPort: true,
 	})
 	e.registerAsync(queue)
 	e.registerEvents()

@@ -49,7 +49,8 @@ func (p *Principal) JobLookup(name string) *wire.JobLookup {
 	return lookup
 }
 
-// Namespace returns the namespace in which the principal runs, whatever its permissions, or "" for an outside caller.
+// Namespace returns the namespace in which the principal runs, whatever its permissions, or "" for an unassigned
+// caller.
 func (p *Principal) Namespace() string {
 	if p.directory == nil {
 		return ""

@@ -258,7 +258,7 @@ func TestEdgeStartsWhenWorkerAddressIsInUse(t *testing.T) {
 	}
 }
 
-// With a certificate, the public listener serves only TLS, with HTTP/1.1 or HTTP/2. The other listeners are
+// With a certificate, the public port serves only TLS, with HTTP/1.1 or HTTP/2. The other listeners are
 // unaffected.
 func TestPublicListenerTLS(t *testing.T) {
 	t.Parallel()

@@ -36,7 +36,7 @@ func (a *App) accessSettings() *wire.AccessSettings {
 			(workerAddress == "" || httpserver.IsLoopbackAddr(workerAddress)),
 		HasApiKeys:        a.files.callerKeys != nil,
 		PublicData:        a.dataIsPublic,
-		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicListener),
+		OpenWorkers:       options.Workers.AllowAnyone && (workerAddress != "" || options.Workers.OnPublicPort),
 		HasTrustedProxies: len(options.AccessRules.TrustedProxies)+len(options.ProxyNames) > 0,
 
 		ServesOnlyFunctionHosts: options.Access.RejectUnknownHosts && len(options.Access.OwnHosts) == 0 &&

@@ -15,7 +15,7 @@ import (
 // files holds what the edge reads from disk.
 type files struct {
 	tls          *tlsconf.Files             // nil if connections to the queue are not encrypted
-	publicCert   *tlsconf.PublicCertificate // nil if the public listener has no TLS
+	publicCert   *tlsconf.PublicCertificate // nil if the public port has no TLS
 	callerKeys   *apikey.Keys               // nil if callers' API keys are not configured
 	operatorKeys *apikey.Keys               // nil if operators' API keys are not configured
 	waitingPage  synccall.WaitingPage

@@ -63,7 +63,7 @@ func TestPublicDataAllowsAnyOriginOnlyIfConfiguredExplicitly(t *testing.T) {
 	}
 }
 
-// startEdge runs an edge until the test ends, and returns the URL of its public listener.
+// startEdge runs an edge until the test ends, and returns the URL of its public port.
 func startEdge(t *testing.T, options app.Options) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())

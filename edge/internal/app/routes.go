@@ -172,7 +172,7 @@ func (a *App) registerAsyncRoutes(uploader *async.Uploader, longPollSlots *quota
 func (a *App) registerDataRoutes(uploader *async.Uploader, longPollSlots *quota.Pool) {
 	options := a.options
 	if a.dataIsPublic {
-		a.log.Warn("data is public: every caller of the public listener may read and write /data, "+
+		a.log.Warn("data is public: every caller of the public port may read and write /data, "+
 			"with a key if EDGE_API_KEYS_FILE is set; "+
 			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.files.callerKeys != nil)
 	}

@@ -31,28 +31,28 @@ type Listen struct {
 	AdminAddress     string   `env:"ADMIN_ADDRESS" envDefault:":9090" doc:"Listen address for /metrics, /health and /ready."`
 	FunctionPorts    []string `env:"LISTEN_PORTS" doc:"Ports and port ranges that functions may claim with SlimFaas/Listen, such as 20000-20999,5432. They are opened on the host of EDGE_PUBLIC_ADDRESS, without TLS. If empty, no function gets a port."`
 	ProjectsFile     string   `env:"PROJECTS_FILE" doc:"File with the loopback ports on which the names of local projects are translated. slimfaas up writes the file and sets this variable."`
-	StackPort        int      `env:"STACK_PORT" doc:"Loopback port that serves what the public listener serves, and whose callers are internal. A local stack sets it, and gives it to its programs as SLIMFAAS_URL."`
+	StackPort        int      `env:"STACK_PORT" doc:"Loopback port that serves what the public port serves, and whose callers are internal. A local stack sets it, and gives it to its programs as SLIMFAAS_URL."`
 	StackDir         string   `env:"STACK_DIR" doc:"State directory of the local stack, whose supervisor tells the edge which processes are functions and job runs. A local stack sets it."`
 	// PublishedPorts maps host ports to listener ports, so that the dashboard can show URLs that work from
 	// the host.
 	PublishedPorts         []string      `env:"PUBLISHED_PORTS" doc:"Host ports that the listeners are published on, in docker run -p syntax, such as 30021:5000,30031:5001. Used only for dashboard links and the commands it shows; it opens no port and grants no access. The local stack and the provided containers set it."`
-	TLSCertFile            string        `env:"TLS_CERT_FILE" doc:"PEM certificate chain for the public listener. With EDGE_TLS_KEY_FILE, the listener serves only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Both files are reloaded when they change. Empty disables TLS."`
+	TLSCertFile            string        `env:"TLS_CERT_FILE" doc:"PEM certificate chain for the public port. With EDGE_TLS_KEY_FILE, that port serves only TLS (1.2 and 1.3, HTTP/1.1 and HTTP/2). Both files are reloaded when they change. Empty disables TLS."`
 	TLSKeyFile             string        `env:"TLS_KEY_FILE" doc:"PEM private key for the certificate in EDGE_TLS_CERT_FILE."`
-	MaxConnections         int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Maximum open connections on the public listener and the HTTP ports of functions, not counting upgraded ones (EDGE_MAX_UPGRADED). At the limit, a new connection replaces one that has sent no request, or else the one idle for longest, or is closed if there is neither. 0 means no limit."`
+	MaxConnections         int           `env:"MAX_CONNECTIONS" envDefault:"10000" doc:"Maximum open connections on the public port and the HTTP ports of functions, not counting upgraded ones (EDGE_MAX_UPGRADED). At the limit, a new connection replaces one that has sent no request, or else the one idle for longest, or is closed if there is neither. 0 means no limit."`
 	MaxPercentPerCaller    int           `env:"CALLER_PERCENT" envDefault:"50" doc:"Percentage of the edge's limits on connections, upgraded connections, waiting requests and buffered bodies that one external caller may use. Callers are identified by API key name, or else by client IP address (a /64 for IPv6). 100 disables the per-caller limit."`
 	MaxUpgradedConns       int           `env:"MAX_UPGRADED" envDefault:"5000" doc:"Maximum open upgraded connections, such as WebSockets, plus connections to the TCP ports of functions. Further upgrades get 503, and further TCP connections are closed."`
 	MaxLongPolls           int           `env:"MAX_POLLS" envDefault:"2000" doc:"Maximum long-polling requests (?wait=) for async calls or data. Further requests get an immediate response. Also limits the clients of /status-functions-stream."`
-	FastPath               bool          `env:"FAST_LANE" envDefault:"true" doc:"Serve simple HTTP/1.1 requests on the public listener through a fast path that bypasses Go's HTTP server. Affects only performance."`
+	FastPath               bool          `env:"FAST_LANE" envDefault:"true" doc:"Serve simple HTTP/1.1 requests on the public port through a fast path that bypasses Go's HTTP server. Affects only performance."`
 	EventLoop              bool          `env:"EVENT_LOOP" envDefault:"true" doc:"On Linux, proxy the fast path's sync calls to running replicas on an event loop instead of one goroutine per connection. Affects only performance; turn it off to rule it out when troubleshooting."`
 	IdleTimeout            time.Duration `env:"IDLE_TIMEOUT" envDefault:"300s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"How long an idle keep-alive connection from a caller stays open. A load balancer in front needs a shorter idle timeout (60s on AWS), or requests can be lost."`
 	MaxConnectionAge       time.Duration `env:"MAX_CONNECTION_AGE" envDefault:"0s" doc:"Age after which a caller's HTTP/1.1 connection gets Connection: close with its next response, so that new edges receive load. Each connection uses a random 50 to 100 % of it. NTLM and Negotiate connections are exempt. 0 means no limit. The Kubernetes manifests set 60s."`
 	MaxConnectionAgeHTTP2  time.Duration `env:"MAX_CONNECTION_AGE_HTTP2" envDefault:"0s" doc:"Like EDGE_MAX_CONNECTION_AGE for HTTP/2 connections, which get GOAWAY. Open streams continue, but requests on their way are refused, so set it only if all clients retry those, as gRPC clients do."`
 	MaxHeaderBytes         int           `env:"MAX_HEADER_BYTES" envDefault:"32768" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"1024,65536" doc:"Maximum total size of a request's header names and values, in bytes, up to 65536 (which Kerberos tokens may need). Larger requests get 431."`
 	MaxURIBytes            int           `env:"MAX_URI_BYTES" envDefault:"16384" alias:"Kestrel__Limits__MaxRequestLineSize" within:"1024,49152" doc:"Maximum size of a request's path and query, in bytes, up to 49152. Larger requests get 414."`
-	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Also serve the operator routes on the public listener, to callers with an operator key and to loopback callers (if EDGE_INTERNAL_CIDRS includes loopback)."`
-	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Serve the dashboard (docs/operations/dashboard.md) at / on the internal listener."`
+	OperatorRoutesOnPublic bool          `env:"INTERNAL_ON_PUBLIC" envDefault:"false" doc:"Also serve the operator routes on the public port, to callers with an operator key and to loopback callers (if EDGE_INTERNAL_CIDRS includes loopback)."`
+	EnableDashboard        bool          `env:"FRONT" envDefault:"true" alias:"SlimFaas__EnableFront" doc:"Serve the dashboard (docs/operations/dashboard.md) at / on the internal port."`
 	EnablePprof            bool          `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
-	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Also serve /metrics on the internal listener, and to internal callers on the public one."`
+	PublicMetrics          bool          `env:"PUBLIC_METRICS" envDefault:"true" doc:"Also serve /metrics on the internal port, and to internal callers on the public one."`
 }
 
 // QueueLinks holds the settings for connecting to the queue nodes and the bus.
@@ -67,8 +67,8 @@ type QueueLinks struct {
 type Access struct {
 	TrustedProxies   []trustedproxy.Entry `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Comma-separated IP addresses, CIDR ranges and DNS names of proxies whose X-Forwarded-* headers are trusted. A name, such as that of a Compose service or a headless Service, is resolved every second. If empty, no proxy is trusted."`
 	InternalCIDRs    []netip.Prefix       `env:"INTERNAL_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are internal, like the replicas of trusted functions. For operator access, use EDGE_OPERATOR_CIDRS. On a local stack, 127.0.0.0/8,::1/128 makes every program of the machine an operator on the public port, including proxies and tunnels."`
-	OperatorCIDRs    []string             `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal listener, in addition to 127.0.0.1 and ::1. The keyword gateway means the default gateway, which is how a container sees its host."`
-	OperatorKeysFile string               `env:"OPERATOR_KEYS_FILE" doc:"File with operator API keys, in the format of EDGE_API_KEYS_FILE. An operator key grants access to the internal listener's operator routes from any address."`
+	OperatorCIDRs    []string             `env:"OPERATOR_CIDRS" doc:"Comma-separated IP addresses and CIDR ranges whose callers are operators on the internal port, in addition to 127.0.0.1 and ::1. The keyword gateway means the default gateway, which is how a container sees its host."`
+	OperatorKeysFile string               `env:"OPERATOR_KEYS_FILE" doc:"File with operator API keys, in the format of EDGE_API_KEYS_FILE. An operator key grants access to the operator routes of the internal port from any address."`
 	// OwnHosts are additional host names of the edge itself, as opposed to those of functions.
 	OwnHosts         []string `env:"OWN_HOSTS" doc:"Comma-separated host names of this edge, in addition to IP addresses, single-label names, localhost and cluster-internal names. Callers on loopback or in EDGE_INTERNAL_CIDRS get their permissions only when they use one of these names. No function can claim them with SlimFaas/Host."`
 	NonBrowserAgents []string `env:"PROGRAM_USER_AGENTS" doc:"Comma-separated, case-insensitive User-Agent substrings that identify internal programs whose User-Agent starts with Mozilla/. Otherwise such programs are treated as browsers, which are never internal callers."`
@@ -80,7 +80,7 @@ type Access struct {
 	CorsByDefault   bool          `env:"CORS_BY_DEFAULT" envDefault:"true" doc:"Allow pages on localhost where neither EDGE_CORS_ALLOW_ORIGIN nor a function's SlimFaas/CorsAllowOrigin is set. With false, applications handle CORS themselves, as they do without SlimFaas."`
 	StrictOrigins   bool          `env:"STRICT_ORIGINS" envDefault:"false" doc:"Reject unknown host names and add no CORS headers by default. Each function's SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin then replace EDGE_OWN_HOSTS and EDGE_CORS_ALLOW_ORIGIN (docs/guides/routing.md). Always on under slimfaas up."`
 
-	RejectUnknownHosts bool `env:"REJECT_UNKNOWN_HOSTS" envDefault:"false" doc:"Respond with 404 on the public listener to every host name with a dot that is neither in a function's SlimFaas/Host nor in EDGE_OWN_HOSTS. IP addresses, single-label names such as slimfaas, and Service names that end in .svc or .local keep working."`
+	RejectUnknownHosts bool `env:"REJECT_UNKNOWN_HOSTS" envDefault:"false" doc:"Respond with 404 on the public port to every host name with a dot that is neither in a function's SlimFaas/Host nor in EDGE_OWN_HOSTS. IP addresses, single-label names such as slimfaas, and Service names that end in .svc or .local keep working."`
 }
 
 // Validate implements settings.Validator.
@@ -98,7 +98,7 @@ func (a *Access) Validate() error {
 type Traffic struct {
 	AccessLog           bool     `env:"ACCESS_LOG" envDefault:"false" doc:"Log every request except health checks, readiness checks and metrics scrapes."`
 	AccessLogPerSecond  int      `env:"ACCESS_LOG_PER_SECOND" envDefault:"1000" doc:"Maximum access log lines per second. Further requests are counted but not logged."`
-	ShedLoad            bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Enable load shedding: reject requests on the public listener with 429 while this edge's CPU usage is too high."`
+	ShedLoad            bool     `env:"RATE_LIMIT" envDefault:"false" alias:"SlimFaas__RateLimiting__Enabled" doc:"Enable load shedding: reject requests on the public port with 429 while this edge's CPU usage is too high."`
 	ShedStartCPUPercent float64  `env:"RATE_LIMIT_CPU_HIGH" envDefault:"80" alias:"SlimFaas__RateLimiting__CpuHighThreshold" doc:"CPU usage, in percent, at which load shedding (EDGE_RATE_LIMIT) starts."`
 	ShedStopCPUPercent  float64  `env:"RATE_LIMIT_CPU_LOW" envDefault:"60" alias:"SlimFaas__RateLimiting__CpuLowThreshold" doc:"CPU usage, in percent, below which load shedding (EDGE_RATE_LIMIT) stops."`
 	CPUSampleIntervalMs int64    `env:"RATE_LIMIT_INTERVAL_MS" envDefault:"1000" alias:"SlimFaas__RateLimiting__SampleIntervalMs" doc:"CPU sampling interval for load shedding, in milliseconds. At least 100."`
@@ -309,7 +309,7 @@ func requirePositive(valuesBySetting map[string]int64) error {
 	return errors.Join(errs...)
 }
 
-// publicPort returns the configured port of the public listener, or 0 if the kernel chooses the port.
+// publicPort returns the configured number of the public port, or 0 if the kernel chooses it.
 func (l *Listen) publicPort() int {
 	_, text, _ := net.SplitHostPort(l.PublicAddress) // App.Listen reports an invalid address
 	port, _ := strconv.Atoi(text)

@@ -24,12 +24,12 @@ import (
 // a function's calls. The settings control who may connect, and how other edges reach the workers of this
 // edge.
 type WorkerSettings struct {
-	AllowedNames     []string `env:"WORKERS" doc:"Function names that workers may register with each API key, as comma-separated key-name=function pairs, such as partner=billing,partner=reports-*."`
-	AllowAnyone      bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let anyone register a worker under any unused function name, and receive that name's calls and public events."`
-	OnPublicListener bool     `env:"WORKERS_ON_PUBLIC" envDefault:"false" doc:"Also serve the WebSocket worker endpoint /ws on the public listener."`
-	MaxWorkers       int      `env:"MAX_WORKERS" envDefault:"10000" doc:"Maximum WebSocket workers connected to this edge. Further workers get 503."`
-	WebSocketPort    string   `env:"WEBSOCKET_PORT" alias:"SlimFaas__WebSocketPort" doc:"Overrides the port of EDGE_WEBSOCKET_ADDRESS. 0 disables the worker listener."`
-	PeerAddress      string   `env:"PEER_ADDRESS" envDefault:":5004" doc:"Address at which other edges reach the workers connected to this edge. With a single edge, you can set it to none."`
+	AllowedNames  []string `env:"WORKERS" doc:"Function names that workers may register with each API key, as comma-separated key-name=function pairs, such as partner=billing,partner=reports-*."`
+	AllowAnyone   bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let anyone register a worker under any unused function name, and receive that name's calls and public events."`
+	OnPublicPort  bool     `env:"WORKERS_ON_PUBLIC" envDefault:"false" doc:"Also serve the WebSocket worker endpoint /ws on the public port."`
+	MaxWorkers    int      `env:"MAX_WORKERS" envDefault:"10000" doc:"Maximum WebSocket workers connected to this edge. Further workers get 503."`
+	WebSocketPort string   `env:"WEBSOCKET_PORT" alias:"SlimFaas__WebSocketPort" doc:"Overrides the port of EDGE_WEBSOCKET_ADDRESS. 0 disables the worker listener."`
+	PeerAddress   string   `env:"PEER_ADDRESS" envDefault:":5004" doc:"Address at which other edges reach the workers connected to this edge. With a single edge, you can set it to none."`
 }
 
 // Validate implements settings.Validator.

@@ -10,9 +10,9 @@ import (
 
 // Listeners says where an operator reaches this edge.
 type Listeners struct {
-	// Public is the address of the public listener, without a host name.
+	// Public is the address of the public port, without a host name.
 	Public statusview.Address
-	// InternalPort returns the port of the internal listener. It is nil outside a local stack.
+	// InternalPort returns the number of the internal port. It is nil outside a local stack.
 	InternalPort func() int
 }
 

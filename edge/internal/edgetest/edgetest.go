@@ -35,7 +35,7 @@ import (
 
 // Edge is a running test edge.
 type Edge struct {
-	Addr            string // host:port of the public listener
+	Addr            string // host:port of the public port
 	Functions       *replica.Set
 	Record          *wire.FunctionRecord // the function table's entry for "app"
 	LoadTracker     *loadreport.Tracker

@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
 
-// AdmitSyncCall validates and authorizes a request to the public listener, and fills in info. It is for
+// AdmitSyncCall validates and authorizes a request to the public port, and fills in info. It is for
 // package eventloop, which proxies simple sync calls without a goroutine per connection and so must never
 // block. The context of r must already be cancelled, which makes every check that could wait return at once.
 //
@@ -18,7 +18,7 @@ func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *Reques
 	if !a.FunctionTable.Synced() || a.LoadShedder.IsShedding() {
 		return nil
 	}
-	// The event loop serves only the public listener, so onInternalListener is false.
+	// The event loop serves only the public port, so onInternalPort is false.
 	r = a.beginRequest(w, r, info, false)
 	// resolveRequest returns nil if it has responded, and a different writer for a CORS preflight request.
 	// The event loop can handle neither.

@@ -2,7 +2,7 @@
 //
 // # The path of a request
 //
-// Every request, on the public or the internal listener, passes through these steps:
+// Every request, on the public or the internal port, passes through these steps:
 //  1. serve.go starts the request and runs the other steps (dispatch).
 //  2. resolve.go handles CORS and load shedding, validates the request, and resolves its route (resolveRequest).
 //  3. identify.go, as part of step 2, determines who the caller is (identifyCaller).
@@ -67,9 +67,9 @@ type Options struct {
 	StrictOrigins bool
 	// LocalProcesses finds the connections of trusted local functions and job runs. It is nil outside a local stack.
 	LocalProcesses *sockowner.Finder
-	// InternalPort returns the port at which programs on this machine reach the internal listener. It may be nil.
+	// InternalPort returns the number under which programs on this machine reach the internal port. It may be nil.
 	InternalPort func() int
-	// HasDashboard is true if the internal listener serves the dashboard.
+	// HasDashboard is true if the internal port serves the dashboard.
 	HasDashboard bool
 	// ReservedHosts are the host names under which the edge serves none of its own routes. It may be nil.
 	ReservedHosts *reservedhosts.List
@@ -87,7 +87,7 @@ type Options struct {
 	CallerKeys *apikey.Keys
 	// OperatorKeys are the operators' API keys. It may be nil.
 	OperatorKeys *apikey.Keys
-	// AccessLog logs each request. LoadShedder refuses requests to the public listener during CPU overload.
+	// AccessLog logs each request. LoadShedder refuses requests to the public port during CPU overload.
 	// Either may be nil.
 	AccessLog   *accesslog.Log
 	LoadShedder *shed.Shedder
@@ -99,7 +99,7 @@ type Options struct {
 	Tracer *tracing.Tracer
 	// RequestCounters counts requests for the metrics. It may be nil.
 	RequestCounters *counters.Requests
-	// OperatorRoutesOnPublic serves the operator routes on the public listener too.
+	// OperatorRoutesOnPublic serves the operator routes on the public port too.
 	OperatorRoutesOnPublic bool
 	// FunctionTable tells whether Functions is complete. Until it is, an unknown function gets 503 instead of 404.
 	FunctionTable FunctionTable

@@ -89,7 +89,7 @@ func TestAccessByCallerAndPath(t *testing.T) {
 		{apitest.ProxyPeer, "GET", "/function/secret", []string{"X-Forwarded-For: 10.0.0.1, 203.0.113.5"}, 404},
 		{apitest.ProxyPeer, "GET", "/function/secret", nil, 404},
 		{apitest.ExternalPeer, "GET", "/cluster", nil, 404},
-		{apitest.InternalPeer, "GET", "/cluster", nil, 404}, // not on the public listener
+		{apitest.InternalPeer, "GET", "/cluster", nil, 404}, // not on the public port
 	} {
 		if w := apitest.DoRequest(public, c.peer, c.method, c.target, c.headers...); w.Code != c.status {
 			t.Errorf("%s %s %s %v: %d, want %d", c.peer, c.method, c.target, c.headers, w.Code, c.status)
@@ -105,13 +105,13 @@ func TestAccessByCallerAndPath(t *testing.T) {
 	for peer, status := range map[string]int{apitest.ExternalPeer: 404, apitest.InternalPeer: 404,
 		apitest.LoopbackPeer: 200, apitest.UntrustedPeer: 404} {
 		if w := apitest.DoRequest(internal, peer, "GET", "/cluster"); w.Code != status {
-			t.Errorf("/cluster on the internal listener for %s: %d, want %d", peer, w.Code, status)
+			t.Errorf("/cluster on the internal port for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
 	for peer, status := range map[string]int{apitest.ExternalPeer: 404, apitest.InternalPeer: 200,
 		apitest.LoopbackPeer: 200, apitest.UntrustedPeer: 404} {
 		if w := apitest.DoRequest(internal, peer, "GET", "/function/secret"); w.Code != status {
-			t.Errorf("/function/secret on the internal listener for %s: %d, want %d", peer, w.Code, status)
+			t.Errorf("/function/secret on the internal port for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
 	fx.API.OperatorRoutesOnPublic = true
@@ -120,7 +120,7 @@ func TestAccessByCallerAndPath(t *testing.T) {
 	for peer, status := range map[string]int{apitest.ExternalPeer: 404, apitest.InternalPeer: 404,
 		apitest.LoopbackPeer: 200} {
 		if w := apitest.DoRequest(public, peer, "GET", "/cluster"); w.Code != status {
-			t.Errorf("/cluster on the public listener for %s: %d, want %d", peer, w.Code, status)
+			t.Errorf("/cluster on the public port for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-origin", "Origin: https://a"} {
@@ -132,9 +132,9 @@ func TestAccessByCallerAndPath(t *testing.T) {
 	}
 }
 
-// Without the sandbox, a function's page would share the internal listener's origin, which has operator
+// Without the sandbox, a function's page would share the internal port's origin, which has operator
 // permissions.
-func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
+func TestFunctionResponsesAreSandboxedOnInternalPort(t *testing.T) {
 	t.Parallel()
 	fx := apitest.NewFixture(t)
 	for name, c := range map[string]struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 )
 
-// SandboxPolicy is the Content-Security-Policy for function responses on the internal listener. It lets a
+// SandboxPolicy is the Content-Security-Policy for function responses on the internal port. It lets a
 // page run scripts, but in an opaque origin.
 const SandboxPolicy = "sandbox allow-scripts allow-forms"
 
@@ -156,7 +156,7 @@ func (a *API) bindFunction(w http.ResponseWriter, r *http.Request, info *Request
 	if r.Header["Origin"] == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		a.corsPolicyOf(f, info).AddHeadersForCaches(w.Header(), r.Header)
 	}
-	if info.OnInternalListener {
+	if info.OnInternalPort {
 		// Without the sandbox, a page served by the function would share the dashboard's origin, and its
 		// scripts could use the operator routes.
 		w.Header().Set("Content-Security-Policy", SandboxPolicy)

@@ -62,7 +62,7 @@ func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (b
 }
 
 // directionsFor tells an external caller on this machine where private things are served. The text is the same for
-// what does not exist. A browser gets no address, because the internal listener refuses the requests of web pages too.
+// what does not exist. A browser gets no address, because the internal port refuses the requests of web pages too.
 func (w *responseWriter) directionsFor(p problem.Problem) string {
 	if w.info == nil {
 		return ""

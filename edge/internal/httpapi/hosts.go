@@ -17,7 +17,7 @@ import (
 func (a *API) checkHostServesOwnRoutes(
 	w http.ResponseWriter, r *http.Request, identity *callerIdentity, info *RequestInfo,
 ) bool {
-	if info.OnInternalListener || (identity.isEdgeHost && !identity.mayBePublicHost) {
+	if info.OnInternalPort || (identity.isEdgeHost && !identity.mayBePublicHost) {
 		return true
 	}
 	name := function.NormalizeHost(r.Host)

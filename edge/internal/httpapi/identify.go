@@ -28,15 +28,15 @@ type identityInputs struct{ host, fetchSite, origin, userAgent string }
 func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity {
 	forwardedFor, fetchSite, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	request := access.Request{
-		ForwardedFor:       forwardedFor,
-		RealIP:             r.Header["X-Real-Ip"],
-		HasForwarded:       r.Header["Forwarded"] != nil,
-		Host:               r.Host,
-		FetchSite:          firstValue(fetchSite),
-		Origin:             firstValue(origin),
-		UserAgent:          firstValue(r.Header["User-Agent"]),
-		OnInternalListener: info.OnInternalListener,
-		OnStackPort:        info.ProjectPort.AdmitsAsInternal(),
+		ForwardedFor:   forwardedFor,
+		RealIP:         r.Header["X-Real-Ip"],
+		HasForwarded:   r.Header["Forwarded"] != nil,
+		Host:           r.Host,
+		FetchSite:      firstValue(fetchSite),
+		Origin:         firstValue(origin),
+		UserAgent:      firstValue(r.Header["User-Agent"]),
+		OnInternalPort: info.OnInternalPort,
+		OnStackPort:    info.ProjectPort.AdmitsAsInternal(),
 	}
 	if a.NonBrowserAgents.Match(request.UserAgent) {
 		request.UserAgent = ""

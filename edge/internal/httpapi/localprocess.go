@@ -53,10 +53,10 @@ func (a *API) recallLocalProcess(r *http.Request, info *RequestInfo) bool {
 	return false
 }
 
-// internalURL returns the address of the internal listener, for a caller on this machine that has come to another one
+// internalURL returns the address of the internal port, for a caller on this machine that has come to another one
 // and has no permissions there. For any other caller, it returns "".
 func (info *RequestInfo) internalURL() string {
-	if info.api == nil || info.api.InternalPort == nil || info.OnInternalListener || !info.Caller.LacksLocalPermissions() {
+	if info.api == nil || info.api.InternalPort == nil || info.OnInternalPort || !info.Caller.LacksLocalPermissions() {
 		return ""
 	}
 	return "http://127.0.0.1:" + strconv.Itoa(info.api.InternalPort())

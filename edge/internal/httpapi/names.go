@@ -101,7 +101,7 @@ func RefuseAmbiguous(w http.ResponseWriter, detail string) {
 }
 
 // AwaitEnvironment waits, once for each request, while the sender of a short name may be a new pod whose address is not
-// known yet. differsIn reports whether the name means something else to the pods of an environment than to outside
+// known yet. differsIn reports whether the name means something else to the pods of an environment than to unassigned
 // callers. If the sender may still be such a pod afterwards, ok is false, and it has written the error response.
 func (a *API) AwaitEnvironment(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, differsIn func(namespace string) bool,

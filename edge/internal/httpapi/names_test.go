@@ -57,7 +57,7 @@ func outcomeOf(fx *apitest.Fixture, peer, target string, headers ...string) stri
 
 func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 	t.Parallel()
-	const outside = apitest.ExternalPeer
+	const unassigned = apitest.ExternalPeer
 	shared, inOwn := &wire.NamespaceRules{}, &wire.NamespaceRules{OwnIsEnvironment: true}
 	withDefault, withPreview := &wire.NamespaceRules{DefaultNamespace: "prod"}, &wire.NamespaceRules{Previews: []string{"pr-1"}}
 	for _, c := range []struct {
@@ -73,14 +73,14 @@ func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 		{inOwn, apitest.PreviewReplica, "db", "db.pr-1"},
 		{inOwn, apitest.PreviewPod, "db", "404"},
 		{inOwn, apitest.PreviewReplica, "db.prod", "404"},
-		{withDefault, outside, "api", "api.own"},
-		{withDefault, apitest.OutsidePod, "payout", "payout.prod"},
-		{withDefault, outside, "mail", "mail.own"},
-		{withDefault, outside, "draft", "404"},
-		{withDefault, outside, "thumbs", "404"},
-		{shared, outside, "payout", "404"},
-		{shared, outside, "thumbs", "thumbs.pr-1"},
-		{&wire.NamespaceRules{DefaultNamespace: "pr-1", Previews: []string{"pr-1"}}, outside, "draft", "404"},
+		{withDefault, unassigned, "api", "api.own"},
+		{withDefault, apitest.UnassignedPod, "payout", "payout.prod"},
+		{withDefault, unassigned, "mail", "mail.own"},
+		{withDefault, unassigned, "draft", "404"},
+		{withDefault, unassigned, "thumbs", "404"},
+		{shared, unassigned, "payout", "404"},
+		{shared, unassigned, "thumbs", "thumbs.pr-1"},
+		{&wire.NamespaceRules{DefaultNamespace: "pr-1", Previews: []string{"pr-1"}}, unassigned, "draft", "404"},
 		{shared, apitest.PreviewPod, "PDF", "pdf.pr-1"},
 		{shared, apitest.PreviewPod, "PDF.prod", "pdf.prod"},
 		{shared, apitest.PreviewPod, "only", "404"},
@@ -89,13 +89,13 @@ func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 		{shared, apitest.ProductionPod, "old", "old"},
 		{shared, apitest.PreviewPod, "old", "404"},
 		{shared, apitest.PreviewPod, "old.prod", "old"},
-		{shared, outside, "old", "old"},
-		{shared, outside, "only", "only.prod"},
-		{shared, outside, "pdf", "409"},
-		{shared, outside, "ocr", "ocr.prod"},
-		{withDefault, outside, "pdf", "pdf.prod"},
-		{withPreview, outside, "pdf", "pdf.prod"},
-		{&wire.NamespaceRules{AreJoined: true, DefaultNamespace: "prod"}, outside, "pdf", "pdf.prod"},
+		{shared, unassigned, "old", "old"},
+		{shared, unassigned, "only", "only.prod"},
+		{shared, unassigned, "pdf", "409"},
+		{shared, unassigned, "ocr", "ocr.prod"},
+		{withDefault, unassigned, "pdf", "pdf.prod"},
+		{withPreview, unassigned, "pdf", "pdf.prod"},
+		{&wire.NamespaceRules{AreJoined: true, DefaultNamespace: "prod"}, unassigned, "pdf", "pdf.prod"},
 		{&wire.NamespaceRules{AreJoined: true}, apitest.PreviewReplica, "api", "api.own"},
 	} {
 		fx := newEnvironmentsFixture(t, c.rules)
@@ -151,9 +151,9 @@ func TestNewPodWaitsForItsNamespace(t *testing.T) {
 	}{
 		{"the pod", "pr-1", newPod, "api", "api.pr-1", reportDelay},
 		{"the pod, for a name that is only there", "pr-1", newPod, "web", "web.pr-1", reportDelay},
-		{"an outside pod", "pr-1", apitest.OutsidePod, "api", "api.own", reportDelay},
+		{"an unassigned pod", "pr-1", apitest.UnassignedPod, "api", "api.own", reportDelay},
 		{"a full name", "pr-1", newPod, "api.own", "api.own", 0},
-		{"a worker that serves all", "pr-1", apitest.OutsidePod, "mail", "mail.own", 0},
+		{"a worker that serves all", "pr-1", apitest.UnassignedPod, "mail", "mail.own", 0},
 		{"a known pod", "pr-1", apitest.ProductionPod, "api", "api.prod", 0},
 		{"a visitor from the internet", "pr-1", apitest.ExternalPeer, "api", "api.own", 0},
 		{"a pod to which the name means the same", "own", newPod, "api", "api.own", 0},
@@ -173,7 +173,7 @@ func TestNewPodWaitsForItsNamespace(t *testing.T) {
 
 func TestCallerThatMayBeALatePodIsRefused(t *testing.T) {
 	t.Parallel()
-	const caller, wait = apitest.OutsidePod, 5 * time.Second
+	const caller, wait = apitest.UnassignedPod, 5 * time.Second
 	node := []string{"192.168.0.1:1"}
 	for _, c := range []struct {
 		name, function, header string
@@ -201,7 +201,7 @@ func TestCallerThatMayBeALatePodIsRefused(t *testing.T) {
 			}
 			time.Sleep(time.Hour)
 			fx.SetEnvironment("pr-1", true)
-			fx.SetOutsideAddresses(c.known, c.released)
+			fx.SetUnassignedAddresses(c.known, c.released)
 			time.Sleep(c.podAge)
 			target, header := "/function/"+cmp.Or(c.function, "payout")+"/", cmp.Or(c.header, "A: b")
 			startedAt := time.Now()
@@ -223,7 +223,7 @@ func TestLatePodIsToldTheFullNameAndServedOnceItIsKnown(t *testing.T) {
 		const pod = "10.2.0.7:4000"
 		fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
 		fx.SetEnvironment("pr-1", true)
-		fx.SetOutsideAddresses(nil, nil)
+		fx.SetUnassignedAddresses(nil, nil)
 		w := apitest.DoRequest(fx.API.PublicHandler(), pod, http.MethodGet, "/function/web/")
 		if want := "web.pr-1 or web.prod"; !strings.Contains(w.Body.String(), want) || w.Header().Get("Retry-After") == "" {
 			t.Errorf("response = %s with the header %v, want %q and Retry-After", w.Body, w.Header(), want)
@@ -241,7 +241,7 @@ func TestNobodyIsRefusedUnderAScalerThatListsNoAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fx := newEnvironmentsFixture(t, &wire.NamespaceRules{})
 		fx.SetEnvironment("pr-1", true)
-		if got := outcomeOf(fx, apitest.OutsidePod, "/function/api/"); got != "api.own" {
+		if got := outcomeOf(fx, apitest.UnassignedPod, "/function/api/"); got != "api.own" {
 			t.Errorf("the call reaches %s, want api.own", got)
 		}
 	})
@@ -253,7 +253,7 @@ func TestEventLoopPassesOnACallerThatMustWait(t *testing.T) {
 	fx.SetEnvironment("pr-1", true)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	for peer, wantAdmitted := range map[string]bool{apitest.OutsidePod: false, apitest.ProductionPod: true} {
+	for peer, wantAdmitted := range map[string]bool{apitest.UnassignedPod: false, apitest.ProductionPod: true} {
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/function/api/", nil)
 		r.RemoteAddr = peer
 		if got := fx.API.AdmitSyncCall(httptest.NewRecorder(), r, &httpapi.RequestInfo{}) != nil; got != wantAdmitted {

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/workerapi"
 )
 
-// Each unimplemented route of SlimFaas for .NET must name an alternative, on the public listener and on the
+// Each unimplemented route of SlimFaas for .NET must name an alternative, on the public port and on the
 // workers' listener.
 func TestUnimplementedRoutesReturn501(t *testing.T) {
 	t.Parallel()

@@ -32,8 +32,8 @@ type RequestInfo struct {
 	ProjectPort *projects.Port
 	// IsFromRelay is true if the caller is a replica whose X-Forwarded-For, -Proto and -Host reach the function.
 	IsFromRelay bool
-	// OnInternalListener is true if the request arrived on the internal listener.
-	OnInternalListener bool
+	// OnInternalPort is true if the request arrived on the internal port.
+	OnInternalPort bool
 	// Caller is the original client, after trusted proxies have been resolved.
 	Caller access.Principal
 	// IsPreflight is true for a CORS preflight request that is forwarded to the function.

@@ -22,7 +22,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	if r.Method == http.MethodPost && grpcwire.IsCall(r) {
 		info.writer.useGRPC()
 	}
-	onInternalListener := info.OnInternalListener
+	onInternalPort := info.OnInternalPort
 	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
 		r.Header["Upgrade"] = header.FilterUpgrades(offeredProtocols)
 		if len(r.Header["Upgrade"]) == 0 {
@@ -45,7 +45,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	if responded {
 		return nil
 	}
-	if !onInternalListener && a.refuseIfOverloaded(w, r) {
+	if !onInternalPort && a.refuseIfOverloaded(w, r) {
 		info.wasShed = true
 		return nil
 	}
@@ -102,12 +102,12 @@ func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 }
 
 // functionForHost returns the name of the function that owns the request's host name and path (SlimFaas/Host), or "".
-// Host names do not route to functions on the internal listener. On a function's port, the host name is ignored.
+// Host names do not route to functions on the internal port. On a function's port, the host name is ignored.
 func (a *API) functionForHost(r *http.Request, identity *callerIdentity, info *RequestInfo) string {
 	if info.portConn != nil {
 		return info.portConn.Function
 	}
-	if info.OnInternalListener || identity.isEdgeHost {
+	if info.OnInternalPort || identity.isEdgeHost {
 		return ""
 	}
 	host := r.Host

@@ -13,12 +13,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/httpserver"
 )
 
-// PublicHandler returns the handler of the public listener.
+// PublicHandler returns the handler of the public port.
 func (a *API) PublicHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, false) })
 }
 
-// InternalHandler returns the handler of the internal listener, which serves the public routes and the
+// InternalHandler returns the handler of the internal port, which serves the public routes and the
 // operator routes.
 func (a *API) InternalHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, true) })
@@ -44,9 +44,9 @@ func (a *API) SingleRouteHandler(family route.Family, h Handler) http.Handler {
 	})
 }
 
-func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
+func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalPort bool) {
 	info := &RequestInfo{}
-	r = a.beginRequest(w, r, info, onInternalListener)
+	r = a.beginRequest(w, r, info, onInternalPort)
 	if a.StallBudget != nil && stall.MayStall(r) {
 		a.runHandler(r, info, a.dispatchWithinStallBudget)
 		return
@@ -56,13 +56,13 @@ func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener b
 
 // beginRequest initializes info for r, which has just been read. It returns r with its tracing span attached.
 func (a *API) beginRequest(
-	w http.ResponseWriter, r *http.Request, info *RequestInfo, onInternalListener bool,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, onInternalPort bool,
 ) *http.Request {
 	*info = RequestInfo{
-		OnInternalListener: onInternalListener,
-		ReceivedAt:         time.Now(),
-		api:                a,
-		writer:             responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
+		OnInternalPort: onInternalPort,
+		ReceivedAt:     time.Now(),
+		api:            a,
+		writer:         responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
 	}
 	info.writer.info = info
 	switch tag := httpserver.ConnTag(r).(type) {

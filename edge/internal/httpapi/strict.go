@@ -159,7 +159,7 @@ func (a *API) subscribersOf(event string) []*replica.Function {
 func (a *API) refuseUnknownLocalhostName(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, requestRoute route.Route,
 ) bool {
-	if info.OnInternalListener || (requestRoute.Family != route.Home && requestRoute.Family != route.Unknown) {
+	if info.OnInternalPort || (requestRoute.Family != route.Home && requestRoute.Family != route.Unknown) {
 		return false
 	}
 	name := function.NormalizeHost(r.Host)
@@ -184,7 +184,7 @@ func (a *API) unknownHostHint(name string) string {
 			return "To send subdomains to " + owner + `, give it the annotation SlimFaas/Host: "*.` + parentDomain + `".`
 		}
 	}
-	return "Run `slimfaas up` in the application's folder, or give the name to a function with the annotation " +
+	return "Run `slimfaas up` in the application's directory, or give the name to a function with the annotation " +
 		"SlimFaas/Host. " +
 		"`slimfaas ls` lists the running functions."
 }

@@ -40,7 +40,7 @@ type Edge struct {
 type StatusSources struct {
 	Access        *wire.AccessSettings       // the fields that follow from the settings alone
 	TLSFiles      *tlsconf.Files             // nil if connections to the queue are not encrypted
-	PublicCert    *tlsconf.PublicCertificate // nil if the public listener has no TLS
+	PublicCert    *tlsconf.PublicCertificate // nil if the public port has no TLS
 	ProxyResolver *trustedproxy.Resolver
 	API           *httpapi.API
 }

@@ -55,7 +55,7 @@ func TestHTTPPortSendsEverythingToItsFunction(t *testing.T) {
 	t.Parallel()
 	for name, config := range map[string]edgetest.Config{
 		"net/http": {}, "fast path": {FastPath: true},
-		"public listener with TLS": {ConfigureServer: func(o *httpserver.Options) {
+		"public port with TLS": {ConfigureServer: func(o *httpserver.Options) {
 			o.TLS = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, io.EOF }}
 		}},
 	} {

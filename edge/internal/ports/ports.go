@@ -1,6 +1,6 @@
 // Package ports listens on the ports that the scaler grants to functions (SlimFaas/Listen and Kubernetes Services).
 //
-// The listeners follow the function table. A connection to an HTTP port is handed to the public listener's server. A
+// The listeners follow the function table. A connection to an HTTP port is handed to the public port's server. A
 // connection to a TCP port is admitted here and then forwarded by package synccall. When a port is closed, its
 // established TCP connections run to their end.
 //
@@ -56,7 +56,7 @@ type Options struct {
 
 // Addresses tells a Manager where to listen, and which addresses belong to SlimFaas.
 type Addresses struct {
-	Host     string   // the host part of the public listener's address
+	Host     string   // the host part of the public port's address
 	OwnPorts []int    // the ports of the edge's other listeners
 	Programs []string // host:port of the other programs that the edge connects to
 }

@@ -1,4 +1,4 @@
-// Package projects serves the further loopback ports of a local stack's edge. The public listener's server handles
+// Package projects serves the further loopback ports of a local stack's edge. The public port's server handles
 // their connections, so its TLS, limits and routes apply.
 //
 // The stack's port is SLIMFAAS_URL for its programs, and callers there are internal. A project of `slimfaas up` has
@@ -66,7 +66,7 @@ func New(o Options) *Set {
 // AcceptsProjects reports whether this is the stack of `slimfaas up`.
 func (s *Set) AcceptsProjects() bool { return s != nil && s.opts.File != "" }
 
-// Listen opens the stack's port, and the IPv6Alias of the public listener, whose address is public.
+// Listen opens the stack's port, and the IPv6Alias of the public port, whose address is public.
 func (s *Set) Listen(ctx context.Context, public netip.AddrPort) (err error) {
 	if s == nil {
 		return nil
@@ -88,7 +88,7 @@ func (s *Set) Listen(ctx context.Context, public netip.AddrPort) (err error) {
 
 func listen(ctx context.Context, host string, port int) (*net.TCPListener, error) {
 	var config net.ListenConfig
-	config.SetMultipathTCP(false) // as on the public listener
+	config.SetMultipathTCP(false) // as on the public port
 	listener, err := config.Listen(ctx, "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	if err != nil {
 		return nil, err

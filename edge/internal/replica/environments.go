@@ -26,15 +26,15 @@ type environmentIndex struct {
 	privateCount, publicCount atomic.Int64
 	// newPods tracks the pods that await their address, by the name of their environment's record.
 	newPods startingCallers
-	// outside is nil until a scaler has published it, which that of b51776335 does not.
-	outside atomic.Pointer[wire.OutsideAddresses]
+	// unassigned is nil until a scaler has published it, which that of b51776335 does not.
+	unassigned atomic.Pointer[wire.UnassignedAddresses]
 
 	callersMu sync.Mutex
-	// firstCalls has the time of the first request from each outside caller whose address could be a pod's.
+	// firstCalls has the time of the first request from each unassigned caller whose address could be a pod's.
 	firstCalls boundedmap.Map[netip.Addr, time.Time]
 }
 
-// rememberedCallerCount is how many outside callers are remembered at least.
+// rememberedCallerCount is how many unassigned callers are remembered at least.
 const rememberedCallerCount = 8192
 
 type environmentPod struct {
@@ -115,7 +115,7 @@ func (s *Set) NamespaceRules() *environment.Rules {
 
 var noRules environment.Rules
 
-// NamespaceOf returns the namespace of the pod, replica or job run at addr, or "" for an outside caller. Addresses
+// NamespaceOf returns the namespace of the pod, replica or job run at addr, or "" for an unassigned caller. Addresses
 // change owners, so the result must not be kept for a connection.
 func (s *Set) NamespaceOf(addr netip.Addr) string {
 	pod, isListed := s.environments.podAt(addr)
@@ -143,7 +143,7 @@ func (s *Set) AwaitsPods() bool { return s.environments.newPods.isAwaiting.Load(
 // mayBeUnknownPod reports whether addr is neither known to be a pod's, nor known not to be one.
 func (s *Set) mayBeUnknownPod(addr netip.Addr) bool {
 	return addr.IsValid() && !access.IsLocalhost(addr) && s.environments.couldBePod(addr) && s.NamespaceOf(addr) == "" &&
-		!listsAddress(s.environments.outside.Load().GetKnown(), addr)
+		!listsAddress(s.environments.unassigned.Load().GetKnown(), addr)
 }
 
 func listsAddress(sorted [][]byte, addr netip.Addr) bool {
@@ -168,8 +168,9 @@ func (s *Set) trackNewPod(q NewPodQuery) time.Duration {
 		return 0
 	}
 	caller := q.caller()
-	if outside := s.environments.outside.Load(); outside.GetCoversAllPods() { // or else an unseen pod may have called
-		caller.runningSince = s.environments.callerSince(q, outside)
+	// Unless the list covers all pods, an unseen one may have called.
+	if unassigned := s.environments.unassigned.Load(); unassigned.GetCoversAllPods() {
+		caller.runningSince = s.environments.callerSince(q, unassigned)
 	}
 	return s.environments.newPods.track(time.Now(), caller)
 }
@@ -182,7 +183,7 @@ func (s *Set) WaitForNewPod(ctx context.Context, q NewPodQuery) {
 	s.environments.newPods.waitWhile(ctx, func() time.Duration { return s.trackNewPod(q) })
 }
 
-// NoteCaller remembers when an outside caller's address made its first request.
+// NoteCaller remembers when an unassigned caller's address made its first request.
 func (s *Set) NoteCaller(addr netip.Addr) {
 	e := &s.environments
 	if !e.couldBePod(addr) || s.NamespaceOf(addr) != "" {
@@ -198,12 +199,12 @@ func (s *Set) NoteCaller(addr netip.Addr) {
 
 // callerSince returns when a caller connected, or when its address first called if that was earlier. Earlier calls do
 // not count if a pod has released the address.
-func (e *environmentIndex) callerSince(q NewPodQuery, outside *wire.OutsideAddresses) time.Time {
+func (e *environmentIndex) callerSince(q NewPodQuery, unassigned *wire.UnassignedAddresses) time.Time {
 	e.callersMu.Lock()
 	firstCall, _, hasCalled := e.firstCalls.Get(q.Addr)
 	e.callersMu.Unlock()
 	isEarlier := hasCalled && (q.ConnectedAt.IsZero() || firstCall.Before(q.ConnectedAt))
-	if isEarlier && !listsAddress(outside.GetReleased(), q.Addr) {
+	if isEarlier && !listsAddress(unassigned.GetReleased(), q.Addr) {
 		return firstCall
 	}
 	return q.ConnectedAt
@@ -211,12 +212,12 @@ func (e *environmentIndex) callerSince(q NewPodQuery, outside *wire.OutsideAddre
 
 // FindLatePod returns the namespace of a pod that the caller may still be after WaitForNewPod, or "".
 func (s *Set) FindLatePod(q NewPodQuery) (namespace string) {
-	outside := s.environments.outside.Load()
-	if outside == nil || !s.mayBeUnknownPod(q.Addr) {
+	unassigned := s.environments.unassigned.Load()
+	if unassigned == nil || !s.mayBeUnknownPod(q.Addr) {
 		return ""
 	}
 	caller := q.caller()
-	caller.runningSince = s.environments.callerSince(q, outside)
+	caller.runningSince = s.environments.callerSince(q, unassigned)
 	record := s.environments.newPods.findStartedAfter(time.Now().Add(-environment.NewPodTimeout), caller)
 	return strings.TrimPrefix(record, environment.RecordPrefix)
 }

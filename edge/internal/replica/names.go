@@ -45,12 +45,12 @@ func (s *Set) GetByFullName(name string) (*Function, bool) {
 	return nil, false
 }
 
-// ResolveShortName returns the function that a short name means to a caller in a namespace, which is "" for an outside
-// caller. Of other namespaces' workers, only those count that mayUse accepts. If the name means no function, ambiguous
-// may list the namespaces among which the caller must choose.
+// ResolveShortName returns the function that a short name means to a caller in a namespace, which is "" for an
+// unassigned caller. Of other namespaces' workers, only those count that mayUse accepts. If the name means no function,
+// ambiguous may list the namespaces among which the caller must choose.
 //
-// An outside caller gets a workload of SlimFaas's own namespace first, then workers, and last a workload of the default
-// namespace.
+// An unassigned caller gets a workload of SlimFaas's own namespace first, then workers, and last a workload of the
+// default namespace.
 func (s *Set) ResolveShortName(name, caller string, mayUse func(*Function) bool) (f *Function, ambiguous []string) {
 	rules, workers := s.NamespaceRules(), s.workersByShortName.lookup(strings.ToLower(name))
 	workerIn := func(namespace string) *Function {
@@ -77,8 +77,9 @@ func (s *Set) ResolveShortName(name, caller string, mayUse func(*Function) bool)
 		}
 	}
 	namespace, ambiguous := rules.Resolve(environment.Called, caller, candidates)
-	isOutside := caller == "" || caller == rules.Shared()
-	if namespace == "" && isOutside && rules.AreApart && rules.Default != "" && rules.IsOpenToOutside(rules.Default) {
+	isUnassigned := caller == "" || caller == rules.Shared()
+	if namespace == "" && isUnassigned && rules.AreApart && rules.Default != "" &&
+		rules.IsOpenToUnassigned(rules.Default) {
 		return workloadIn(rules.Default), nil
 	}
 	return workerIn(namespace), ambiguous

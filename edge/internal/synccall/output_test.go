@@ -134,7 +134,7 @@ func TestOnlyProgramsGetDirectionsToTheInternalListener(t *testing.T) {
 		body := navigate(e, "GET", "http://localhost/function/app/", "Peer", "127.0.0.1:1", "User-Agent", "client",
 			"Sec-Fetch-Site", c.site, "Sec-Fetch-Mode", c.mode).Body.String()
 		if got := strings.Contains(body, "127.0.0.1:30031"); got != c.wantDirections {
-			t.Errorf("Sec-Fetch-Site %q: the 404 names the internal listener: %t, want %t; body: %s",
+			t.Errorf("Sec-Fetch-Site %q: the 404 names the internal port: %t, want %t; body: %s",
 				c.site, got, c.wantDirections, body)
 		}
 	}

@@ -23,7 +23,7 @@ func getAsBrowser(t *testing.T, url string) string {
 	return runCommand(t, "", "curl", "-sS", "-o", "/dev/null", "-H", "Accept: text/html", "-w", format, url)
 }
 
-// internalURL returns the URL of the internal listener on the container's own network.
+// internalURL returns the URL of the internal port on the container's own network.
 func internalURL(t *testing.T, container string) string {
 	t.Helper()
 	const address = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"

@@ -109,7 +109,7 @@ func TestEnvironmentsStayApart(t *testing.T) {
 	}
 	kubectl(t, "delete", "-n", "staging", "job/visit", "--cascade=foreground")
 	if _, err := postFromOutside("named", "/publish-stream/refunds@production/"); err == nil {
-		t.Error("an outside caller has published to a private stream")
+		t.Error("an unassigned caller has published to a private stream")
 	}
 	kubectl(t, append([]string{"wait", "--for=delete", "--timeout=180s", "namespace"}, previews...)...)
 	verifyEnvironment(t, "production", slices.Concat(stopWebhooks(), visits))

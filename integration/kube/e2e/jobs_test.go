@@ -92,7 +92,7 @@ func waitForJobState(t *testing.T, edgeURL, job, id string, states ...string) (r
 	return run
 }
 
-// forwardOperatorPort runs kubectl port-forward to an edge's internal listener and returns the local URL.
+// forwardOperatorPort runs kubectl port-forward to an edge's internal port and returns the local URL.
 func forwardOperatorPort(t *testing.T) string {
 	t.Helper()
 	command := exec.CommandContext(t.Context(), "kubectl", "--kubeconfig", os.Getenv("KUBECONFIG_E2E"), "-n", namespace,

@@ -63,7 +63,8 @@ func awaitSentCalls(t *testing.T, namespace, pod string) (log string) {
 	return log
 }
 
-// testLateAddress checks that a preview's pod without an address does not reach production, while outside callers do.
+// testLateAddress checks that a preview's pod without an address does not reach production, while unassigned callers
+// do.
 func testLateAddress(t *testing.T) {
 	// These are machines beside the cluster. Their addresses vanish with the cluster's bridge.
 	const earlier, proxy, unknown = "192.168.77.1", "192.168.77.2", "192.168.77.3"

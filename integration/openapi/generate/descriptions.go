@@ -31,7 +31,7 @@ type descriptions struct {
 // accessDescription says who may call an operation.
 type accessDescription struct {
 	Name, Text string
-	Server     string   // empty for the public listener
+	Server     string   // empty for the public port
 	Keys       bool     // API keys are accepted
 	Problems   []string // returned to other callers
 }

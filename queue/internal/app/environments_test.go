@@ -24,8 +24,8 @@ import (
 )
 
 var (
-	outsideCaller  = &wire.StreamCaller{}
-	operatorCaller = &wire.StreamCaller{Operator: true}
+	unassignedCaller = &wire.StreamCaller{}
+	operatorCaller   = &wire.StreamCaller{Operator: true}
 )
 
 func podIn(namespace string) *wire.StreamCaller { return &wire.StreamCaller{Environment: namespace} }
@@ -130,17 +130,17 @@ func TestEachNamespaceHasItsOwnStreams(t *testing.T) {
 		k.mustPublish(replicaIn("prod"), "refunds", "refund")
 		k.expectStreams("orders@pr-1 orders@prod posts@prod refunds@pr-1 refunds@prod")
 		k.mustPublish(podIn("pr-1"), "orders", "seed")
-		k.mustPublish(outsideCaller, "orders@pr-1", "named")
-		k.mustPublish(outsideCaller, "posts", "only one")
-		k.expectRefusal(outsideCaller, "orders", 409, "orders@pr-1 or orders@prod")
+		k.mustPublish(unassignedCaller, "orders@pr-1", "named")
+		k.mustPublish(unassignedCaller, "posts", "only one")
+		k.expectRefusal(unassignedCaller, "orders", 409, "orders@pr-1 or orders@prod")
 		k.expectNameProblems("ambiguous orders[pr-1 prod]")
-		k.expectRefusal(outsideCaller, "refunds", 404, "")
-		k.expectRefusal(outsideCaller, "refunds@prod", 404, "")
+		k.expectRefusal(unassignedCaller, "refunds", 404, "")
+		k.expectRefusal(unassignedCaller, "refunds@prod", 404, "")
 		k.expectRefusal(podIn("pr-1"), "posts", 404, "")
 		k.expectRefusal(podIn("pr-1"), "refunds", 404, "")
 		k.expectRefusal(&wire.StreamCaller{Internal: true}, "orders@typo", 404, "")
 		k.setRules(&wire.NamespaceRules{DefaultNamespace: "prod"})
-		k.mustPublish(outsideCaller, "orders", "webhook")
+		k.mustPublish(unassignedCaller, "orders", "webhook")
 		k.expectNameProblems("")
 		k.expectDeliveries("ledger.prod refunds: refund", "billing.pr-1 orders: seed", "billing.pr-1 orders: named",
 			"blog.prod posts: only one", "billing.prod orders: webhook")
@@ -191,7 +191,7 @@ func TestPolledStreamBelongsToTheDefaultNamespace(t *testing.T) {
 		k.setRules(&wire.NamespaceRules{DefaultNamespace: "prod"})
 		k.expectRefusal(podIn("pr-1"), "inbox", 404, "")
 		k.deploySubscriber("reader.pr-1", "inbox")
-		k.mustPublish(outsideCaller, "inbox", "webhook")
+		k.mustPublish(unassignedCaller, "inbox", "webhook")
 		read(replicaIn("prod"), "inbox", "2")
 		k.expectDeliveries()
 	})
@@ -204,19 +204,19 @@ func TestShortNameMeansTheOneNamespaceThatIsStillWatched(t *testing.T) {
 		k.deploySubscriber("billing.staging", "orders")
 		k.awaitSubscriptionCount(2)
 		k.setRules(&wire.NamespaceRules{AreJoined: true, DefaultNamespace: "prod"})
-		k.mustPublish(outsideCaller, "orders", "webhook")
+		k.mustPublish(unassignedCaller, "orders", "webhook")
 		k.expectDeliveries("billing.prod orders: webhook")
 	})
 }
 
-func TestSharedWorkerGetsWhatOutsideCallersPublish(t *testing.T) {
+func TestSharedWorkerGetsWhatUnassignedCallersPublish(t *testing.T) {
 	testkit.Simulate(t, func(t *testing.T) {
 		k := newEnvironmentsQueue(t)
 		k.connectSharedWorker()
-		k.mustPublish(outsideCaller, "orders", "first")
+		k.mustPublish(unassignedCaller, "orders", "first")
 		k.mustPublish(podIn("prod"), "orders", "of a pod")
 		k.deploySubscriber("billing.prod", "orders")
-		k.mustPublish(outsideCaller, "orders", "second")
+		k.mustPublish(unassignedCaller, "orders", "second")
 		k.mustPublish(replicaIn("prod"), "orders", "inside")
 		k.expectDeliveries("audit.own orders: first", "audit.own orders: second", "billing.prod orders: second",
 			"billing.prod orders: inside", "audit.own orders: of a pod")
@@ -236,7 +236,7 @@ func TestBacklogOutlastsTheEndOfTrust(t *testing.T) {
 		}, spec)
 		k.applyRecord(&wire.FunctionRecord{Name: "api.prod", Deleted: true}, spec)
 		k.awaitSubscriptionCount(1)
-		k.mustPublish(outsideCaller, "orders", "before")
+		k.mustPublish(unassignedCaller, "orders", "before")
 		k.expectStreams("orders")
 		k.setRules(&wire.NamespaceRules{})
 		k.deploySubscriber("billing.prod", "orders")
@@ -339,15 +339,15 @@ func (k *kubeQueue) verifyNamespaceFolder() {
 	k.expectStreams("orders orders@pr-1 refunds refunds@pr-1 refunds@prod")
 	k.setRules(&wire.NamespaceRules{DefaultNamespace: "prod"})
 	k.expectNameProblems("shared orders[prod staging]")
-	k.mustPublish(outsideCaller, "orders", "webhook")
-	k.mustPublish(outsideCaller, "orders@staging", "named")
+	k.mustPublish(unassignedCaller, "orders", "webhook")
+	k.mustPublish(unassignedCaller, "orders@staging", "named")
 	k.mustPublish(podIn("staging"), "orders", "seed")
 	k.mustPublish(replicaIn("prod"), "refunds", "of prod")
 	k.mustPublish(replicaIn("staging"), "refunds", "of staging")
 	k.expectDeliveries("billing.prod orders: webhook", "billing.staging orders: named", "billing.staging orders: seed",
 		"ledger.prod refunds: of prod", "ledger.staging refunds: of staging")
 	k.connectSharedWorker()
-	k.mustPublish(outsideCaller, "orders", "audited")
+	k.mustPublish(unassignedCaller, "orders", "audited")
 	k.expectDeliveries("billing.prod orders: audited", "audit.own orders: audited")
 	k.applyRecord(&wire.FunctionRecord{Name: "audit.own", Namespace: "own", Kind: wire.KindWorker}, function.Default())
 
@@ -359,7 +359,7 @@ func (k *kubeQueue) verifyNamespaceFolder() {
 	k.expectStreamResponse(deletion, 409, "other namespaces share")
 	deletion.Stream = "orders"
 	k.expectStreamResponse(deletion, 204, "")
-	k.mustPublish(outsideCaller, "orders", "after the split")
+	k.mustPublish(unassignedCaller, "orders", "after the split")
 	k.expectStreams("orders@pr-1 orders@prod orders@staging refunds refunds@pr-1 refunds@prod")
 	k.expectDeliveries("billing.prod orders: after the split")
 

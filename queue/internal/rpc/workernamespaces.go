@@ -49,7 +49,7 @@ func (p *workerPlan) nameWorker(state *workerfsm.State, j *wire.WorkerJoin) (ret
 		// The name was registered while such a pod had no namespace of its own, and its calls wait under it.
 		name, namespace = requested, rules.Own
 	case f.GetHolder() == wire.ExternalWorkerHolder && hasNamesake(state, requested):
-		return "the name is not available to external workers" // it would take the calls of outside callers
+		return "the name is not available to external workers" // it would take the calls of unassigned callers
 	}
 	f.Name, j.Worker.Function, f.Namespace = name, name, p.recordedNamespace(namespace)
 	return ""

@@ -39,8 +39,9 @@ func refuseAmbiguous(name string, namespaces []string) error {
 func (r *request) resolveStream() (err error) {
 	name, caller := r.GetStream(), r.GetCaller()
 	r.Streams.View(func(m *fsm.Machine, d streams.Directory) {
-		isOutside := d.EnvironmentOf(caller) == "" || caller.GetOperator()
-		if s := fsm.StateOf[*stream.State](m).Stream(name); s != nil && isOutside && api.MayRead(caller, scopeOf(s.Info())) {
+		isUnassigned := d.EnvironmentOf(caller) == "" || caller.GetOperator()
+		if s := fsm.StateOf[*stream.State](m).Stream(name); s != nil && isUnassigned &&
+			api.MayRead(caller, scopeOf(s.Info())) {
 			r.storedName = name // as in the caller's list
 			return
 		}
@@ -92,8 +93,8 @@ func (r *request) subscriberName() string {
 	return name
 }
 
-// NameProblems returns the streams that several environments share, and the short names that outside publishers get 409
-// for.
+// NameProblems returns the streams that several environments share, and the short names that unassigned publishers get
+// 409 for.
 func (a *API) NameProblems() (shared, ambiguous []*wire.NameInNamespaces) {
 	sharedNamespace := a.Table.NamespaceRules().Shared()
 	a.Streams.View(func(m *fsm.Machine, d streams.Directory) {

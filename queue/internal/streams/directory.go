@@ -93,9 +93,9 @@ func scopeOf(s *stream.Stream) api.Scope {
 	return api.Scope{Private: isPrivate, Namespace: namespace}
 }
 
-// resolveForOutside returns the namespace that a short name means to an outside caller, given the streams that it may
-// use.
-func (d Directory) resolveForOutside(
+// resolveForUnassigned returns the namespace that a short name means to an unassigned caller, given the streams that it
+// may use.
+func (d Directory) resolveForUnassigned(
 	shortName string, mayUse func(api.Scope) bool,
 ) (namespace string, ambiguous []string) {
 	var candidates []string
@@ -111,7 +111,7 @@ func isPublic(scope api.Scope) bool { return !scope.Private }
 
 // AmbiguousAmong returns the namespaces among which an external publisher of a short name must choose, if several.
 func (d Directory) AmbiguousAmong(shortName string) []string {
-	_, ambiguous := d.resolveForOutside(shortName, isPublic)
+	_, ambiguous := d.resolveForUnassigned(shortName, isPublic)
 	return ambiguous
 }
 
@@ -123,11 +123,11 @@ func (d Directory) SubscribedName(storedName, namespace string, wanted function.
 	if own == nil && bare != nil && bare.IsDeclaredBy(storedName) {
 		return wanted.Name // its subscription has no namespace yet, because namespaces trusted each other
 	}
-	// A worker in the shared namespace gets what outside callers publish.
+	// A worker in the shared namespace gets what unassigned callers publish.
 	isShared := namespace != "" && namespace == d.rules.Shared()
 	if isShared && wanted.Visibility == function.Public && (own == nil || isPublic(scopeOf(own))) {
-		if outside, _ := d.resolveForOutside(wanted.Name, isPublic); outside != "" {
-			return d.nameIn(outside, wanted.Name)
+		if unassigned, _ := d.resolveForUnassigned(wanted.Name, isPublic); unassigned != "" {
+			return d.nameIn(unassigned, wanted.Name)
 		}
 	}
 	return name
@@ -146,7 +146,7 @@ type Target struct {
 	Ambiguous []string
 }
 
-// EnvironmentOf returns the namespace that a caller's short names mean, or "" for an outside caller.
+// EnvironmentOf returns the namespace that a caller's short names mean, or "" for an unassigned caller.
 func (d Directory) EnvironmentOf(caller *wire.StreamCaller) string {
 	if caller.GetEnvironment() == "" && caller.GetInNamespace() {
 		return cmp.Or(caller.GetNamespace(), d.rules.Own)
@@ -155,7 +155,7 @@ func (d Directory) EnvironmentOf(caller *wire.StreamCaller) string {
 }
 
 // Resolve returns the stream that NAME or NAME@NAMESPACE means to a caller. mayUse says which streams count for an
-// outside caller. isNamespace reports whether a namespace has anything of SlimFaas.
+// unassigned caller. isNamespace reports whether a namespace has anything of SlimFaas.
 func (d Directory) Resolve(
 	name string, caller *wire.StreamCaller, mayUse func(api.Scope) bool, isNamespace func(string) bool,
 ) Target {
@@ -175,7 +175,7 @@ func (d Directory) Resolve(
 	case !d.rules.AreApart && d.state.Stream(d.nameIn(namespace, shortName)) != nil:
 		return d.targetIn(namespace, shortName, caller)
 	}
-	namespace, ambiguous := d.resolveForOutside(shortName, mayUse)
+	namespace, ambiguous := d.resolveForUnassigned(shortName, mayUse)
 	if len(ambiguous) > 0 {
 		return Target{Ambiguous: ambiguous}
 	}

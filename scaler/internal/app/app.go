@@ -66,7 +66,7 @@ type Options struct {
 	Namespace string
 	// WatchedNamespaces lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms.
 	WatchedNamespaces []string
-	// DefaultNamespace is the one that outside callers' short names mean. It may be empty.
+	// DefaultNamespace is the one that unassigned callers' short names mean. It may be empty.
 	DefaultNamespace string
 	// HostRules restricts which namespaces may use which host names.
 	HostRules workload.HostRules

@@ -17,28 +17,30 @@ func (t *leaderTerm) syncEnvironments(now time.Time) []*wire.FunctionRecord {
 	before := t.publishedEnvironments
 	t.publishedEnvironments = lister.Environments()
 	records := t.Publisher.SetEnvironments(now, before, t.publishedEnvironments)
-	return append(records, t.syncOutsideAddresses(now, lister)...)
+	return append(records, t.syncUnassignedAddresses(now, lister)...)
 }
 
 const (
 	// lateAddressDelay is longer than an ordinary pod needs for its address, and shorter than edges hold a caller.
 	lateAddressDelay = 2 * time.Second
-	// outsideAddressesInterval is the least time between two listings of the outside addresses.
-	outsideAddressesInterval = 500 * time.Millisecond
+	// unassignedAddressesInterval is the least time between two listings of the unassigned addresses.
+	unassignedAddressesInterval = 500 * time.Millisecond
 )
 
-// syncOutsideAddresses tells the edges which callers cannot be a pod whose address is late, and returns the record if
-// it has changed. The lists grow with the cluster and change with every pod, so they are empty while no address is
+// syncUnassignedAddresses tells the edges which callers cannot be a pod whose address is late, and returns the record
+// if it has changed. The lists grow with the cluster and change with every pod, so they are empty while no address is
 // late.
-func (t *leaderTerm) syncOutsideAddresses(now time.Time, lister orchestrator.EnvironmentLister) []*wire.FunctionRecord {
-	if now.Sub(t.outsideAddressesSyncedAt) < outsideAddressesInterval {
+func (t *leaderTerm) syncUnassignedAddresses(
+	now time.Time, lister orchestrator.EnvironmentLister,
+) []*wire.FunctionRecord {
+	if now.Sub(t.unassignedAddressesSyncedAt) < unassignedAddressesInterval {
 		return nil
 	}
-	t.outsideAddressesSyncedAt = now
+	t.unassignedAddressesSyncedAt = now
 	if !hasLateAddress(now, t.publishedEnvironments) {
-		return t.Publisher.SetOutsideAddresses(nil, nil)
+		return t.Publisher.SetUnassignedAddresses(nil, nil)
 	}
-	return t.Publisher.SetOutsideAddresses(lister.OutsideAddresses())
+	return t.Publisher.SetUnassignedAddresses(lister.UnassignedAddresses())
 }
 
 // hasLateAddress reports whether edges may refuse callers because of a pod that awaits its address.

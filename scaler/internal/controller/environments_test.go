@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/environment"
 )
 
-func TestOutsideAddressesAreListedWhileEdgesMayRefuseCallers(t *testing.T) {
+func TestUnassignedAddressesAreListedWhileEdgesMayRefuseCallers(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	for name, c := range map[string]struct {

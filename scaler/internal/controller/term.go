@@ -51,8 +51,8 @@ type leaderTerm struct {
 	publishedServices []orchestrator.ServiceStatus
 	// publishedEnvironments is what the orchestrator listed in the last pass.
 	publishedEnvironments map[string]*orchestrator.Environment
-	// outsideAddressesSyncedAt is when syncOutsideAddresses last updated its record.
-	outsideAddressesSyncedAt time.Time
+	// unassignedAddressesSyncedAt is when syncUnassignedAddresses last updated its record.
+	unassignedAddressesSyncedAt time.Time
 }
 
 // Lead leads until ctx ends, or until another leader has contacted the orchestrator. fencingToken comes from

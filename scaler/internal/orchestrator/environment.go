@@ -6,7 +6,7 @@ type Environment struct {
 	Namespace string
 	// IsEnding is true once nothing in it is annotated. It then has only the pods from before, until they have ended.
 	IsEnding bool
-	// IsPreview is true if an outside caller's short name must never mean it.
+	// IsPreview is true if an unassigned caller's short name must never mean it.
 	IsPreview bool
 	// Pods holds the addresses of all of its pods, including replicas and job runs.
 	Pods Identity
@@ -19,9 +19,9 @@ type EnvironmentLister interface {
 	// Environments returns the environments by namespace, as of the last complete listing or later. One that has not
 	// changed keeps its pointer.
 	Environments() map[string]*Environment
-	// OutsideAddresses returns the IP addresses of nodes and of the running pods of no environment, and those that pods
+	// UnassignedAddresses returns the IP addresses of nodes and of the running pods of no environment, and those that pods
 	// have released recently. It walks all pods.
-	OutsideAddresses() (known, released []string)
+	UnassignedAddresses() (known, released []string)
 }
 
 // An EnvironmentSink is a Sink that is told when the result of Environments or Followers changes.

@@ -63,16 +63,16 @@ func (p *Publisher) SetEnvironments(
 	return records
 }
 
-// SetOutsideAddresses updates the record with the results of orchestrator.EnvironmentLister.OutsideAddresses, and
+// SetUnassignedAddresses updates the record with the results of orchestrator.EnvironmentLister.UnassignedAddresses, and
 // returns it if it has changed.
-func (p *Publisher) SetOutsideAddresses(known, released []string) []*wire.FunctionRecord {
+func (p *Publisher) SetUnassignedAddresses(known, released []string) []*wire.FunctionRecord {
 	if !p.NamespaceRules().AreApart {
 		return nil
 	}
 	record, changed := p.Set(&wire.FunctionRecord{
 		Name:          environment.AddressesRecord,
 		Specification: untrustedSpec,
-		OutsideAddresses: &wire.OutsideAddresses{
+		UnassignedAddresses: &wire.UnassignedAddresses{
 			Known:         packAddresses(known),
 			Released:      packAddresses(released),
 			CoversAllPods: len(known) > 0 && slices.Contains(p.WatchedNamespaces, "*"),

@@ -45,17 +45,17 @@ func TestEnvironmentsArePublishedWhenTheyChange(t *testing.T) {
 	}
 }
 
-func TestOutsideAddressesAreSortedForTheEdgesSearch(t *testing.T) {
+func TestUnassignedAddressesAreSortedForTheEdgesSearch(t *testing.T) {
 	p := New("scaler-0", "")
 	p.WatchedNamespaces = []string{"*"}
 	p.BeginTerm(1)
 	p.SetEnvironments(time.Time{}, nil, nil)
-	records := p.SetOutsideAddresses([]string{"10.0.0.10", "10.0.0.9", "::ffff:10.0.0.9"}, nil)
+	records := p.SetUnassignedAddresses([]string{"10.0.0.10", "10.0.0.9", "::ffff:10.0.0.9"}, nil)
 	want := [][]byte{{10, 0, 0, 9}, {10, 0, 0, 10}}
-	if len(records) != 1 || !reflect.DeepEqual(records[0].GetOutsideAddresses().GetKnown(), want) {
+	if len(records) != 1 || !reflect.DeepEqual(records[0].GetUnassignedAddresses().GetKnown(), want) {
 		t.Errorf("records = %v, want one with the addresses %v", records, want)
 	}
-	if records := p.SetOutsideAddresses([]string{"10.0.0.9", "10.0.0.10"}, nil); len(records) > 0 {
+	if records := p.SetUnassignedAddresses([]string{"10.0.0.9", "10.0.0.10"}, nil); len(records) > 0 {
 		t.Errorf("records for the same addresses = %v, want none", records)
 	}
 }

@@ -28,7 +28,7 @@ type Publisher struct {
 	// WatchedNamespaces lists the watched Kubernetes namespaces, or "*" for all. It is empty on other
 	// platforms.
 	WatchedNamespaces []string
-	// DefaultNamespace is the one that outside callers' short names mean. It may be empty.
+	// DefaultNamespace is the one that unassigned callers' short names mean. It may be empty.
 	DefaultNamespace string
 
 	scalerName string

@@ -69,7 +69,7 @@ type FunctionSummary struct {
 
 // Address is the address at which users reach a function, as far as the edge knows.
 type Address struct {
-	Port int    `json:"Port,omitempty"` // the public listener's port as seen from outside its container
+	Port int    `json:"Port,omitempty"` // the public port as seen from outside its container
 	Host string `json:"Host,omitempty"` // from the annotation SlimFaas/Host
 	TLS  bool   `json:"TLS,omitempty"`  // the port serves HTTPS
 

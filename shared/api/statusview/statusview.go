@@ -15,7 +15,7 @@ import (
 )
 
 // New returns the name, version, clock and certificates of this process. internal holds the certificates for
-// connections between the programs, and public that of an edge's public listener. Either may be nil.
+// connections between the programs, and public that of an edge's public port. Either may be nil.
 func New(name string, internal *tlsconf.Files, public *tlsconf.PublicCertificate) *wire.ProcessStatus {
 	status := &wire.ProcessStatus{Name: name, Version: telemetry.Version, NowUnixMs: time.Now().UnixMilli()}
 	addCertificate := func(use string, certificate *x509.Certificate) {

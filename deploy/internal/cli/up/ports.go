@@ -81,7 +81,7 @@ func functionURLs(goos, name string, spec *function.Specification, entryURL stri
 	return urls
 }
 
-// urlsOf returns those of a function's functionURLs that lead to it. Only the second port serves a private one.
+// urlsOf returns those of a function's functionURLs that lead to it. Only the internal port serves a private one.
 func (s *session) urlsOf(f manifest.Function) []string {
 	name := s.assignedName(f.Name)
 	if f.Spec.DefaultVisibility == function.Private && !f.Spec.TCPOnly {

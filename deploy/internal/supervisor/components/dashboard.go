@@ -12,7 +12,7 @@ import (
 // which an edge accepts calls to functions.
 const dashboardPortOffset = 10
 
-// dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
+// dashboardPortRequest returns the request for an edge's internal port, which serves the dashboard.
 func dashboardPortRequest(c manifest.Cluster, edgeIndex int) ports.Request {
 	request := ports.Request{
 		Process:       edgeName(edgeIndex),

@@ -73,7 +73,7 @@ func (e *Edges) PortURL(port function.ListenPort) string {
 	return "http://" + address
 }
 
-// InternalURL is the address of the first edge's internal listener, which serves the dashboard and the operator API.
+// InternalURL is the address of the first edge's internal port, which serves the dashboard and the operator API.
 func (e *Edges) InternalURL() string { return "http://" + e.plan.address(edgeName(0), "internal") }
 
 // OperatorClient returns a client for the operator API, with the API key from environ if there is one.

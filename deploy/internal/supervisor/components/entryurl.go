@@ -14,7 +14,7 @@ import (
 // listeners accept only TLS.
 const tlsCertFileEnvVar = "EDGE_TLS_CERT_FILE"
 
-// entryURL returns the URL of a port of the first edge that serves what its public listener serves.
+// entryURL returns the URL of a port of the first edge that serves what its public port serves.
 // With a certificate it uses https, and the host "localhost" if the certificate is valid for
 // that name but not for 127.0.0.1.
 func entryURL(port int, certificateFile string) string {

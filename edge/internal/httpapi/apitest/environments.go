@@ -16,7 +16,7 @@ const (
 	ProductionReplica = "10.1.0.2:4000"
 	PreviewPod        = "10.2.0.1:4000"
 	PreviewReplica    = "10.2.0.2:4000"
-	OutsidePod        = "10.9.0.1:4000" // in no environment
+	UnassignedPod     = "10.9.0.1:4000" // in no environment
 )
 
 func hostOf(peer string) string {
@@ -56,17 +56,17 @@ func (f *Fixture) SetEnvironment(namespace string, awaitsPod bool, peers ...stri
 	f.AddFunction(environment.RecordPrefix+namespace, function.Specification{DefaultTrust: function.Untrusted}, record)
 }
 
-// SetOutsideAddresses lists the peers that are known to be no new pod, and those whose pods have ended. Both lists must
-// be sorted by address. All namespaces count as watched if any peer is known.
-func (f *Fixture) SetOutsideAddresses(known, released []string) {
+// SetUnassignedAddresses lists the peers that are known to be no new pod, and those whose pods have ended. Both lists
+// must be sorted by address. All namespaces count as watched if any peer is known.
+func (f *Fixture) SetUnassignedAddresses(known, released []string) {
 	pack := func(peers []string) (packed [][]byte) {
 		for _, peer := range peers {
 			packed = append(packed, netip.MustParseAddrPort(peer).Addr().AsSlice())
 		}
 		return packed
 	}
-	addresses := &wire.OutsideAddresses{Known: pack(known), Released: pack(released), CoversAllPods: len(known) > 0}
-	f.AddFunction(environment.AddressesRecord, function.Default(), &wire.FunctionRecord{OutsideAddresses: addresses})
+	addresses := &wire.UnassignedAddresses{Known: pack(known), Released: pack(released), CoversAllPods: len(known) > 0}
+	f.AddFunction(environment.AddressesRecord, function.Default(), &wire.FunctionRecord{UnassignedAddresses: addresses})
 }
 
 // AddWorkload adds the workload NAME.NAMESPACE without replicas.

@@ -260,7 +260,7 @@ func TestResult(t *testing.T) {
 	w = apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET", "/async-calls/"+apitest.CallID+"/result")
 	if policies := w.Header()["Content-Security-Policy"]; len(policies) != 2 ||
 		!strings.HasPrefix(policies[1], "sandbox") || strings.Contains(policies[1], "same-origin") {
-		t.Errorf("a page in a result runs in the origin of the internal listener: %q", policies)
+		t.Errorf("a page in a result runs in the origin of the internal port: %q", policies)
 	}
 	fx.StoredResponse.Status = 204
 	if w := result(apitest.ExternalPeer); w.Code != 204 || w.Body.Len() != 0 {

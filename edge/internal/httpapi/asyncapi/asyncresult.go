@@ -123,7 +123,7 @@ func (a Routes) serveCallResult(w http.ResponseWriter, r *http.Request, info *ht
 				problem.FromCode(wire.Code_CODE_INTERNAL, "The stored response cannot be read. Check the edge's log."))
 			return
 		}
-		writeStoredResponse(w, r, &storedResponse, info.OnInternalListener)
+		writeStoredResponse(w, r, &storedResponse, info.OnInternalPort)
 	}
 }
 
@@ -136,11 +136,11 @@ func writeNoResult(w http.ResponseWriter, detail string) {
 	})
 }
 
-// writeStoredResponse replays the function's stored response. On the internal listener it adds a sandboxing
+// writeStoredResponse replays the function's stored response. On the internal port it adds a sandboxing
 // Content-Security-Policy. Without it, a script in an HTML response would run in the dashboard's origin, and
 // could use the operator routes.
 func writeStoredResponse(
-	w http.ResponseWriter, r *http.Request, storedResponse *wire.StoredAnswer, onInternalListener bool,
+	w http.ResponseWriter, r *http.Request, storedResponse *wire.StoredAnswer, onInternalPort bool,
 ) {
 	if omissionReason := storedResponse.GetOmitted(); omissionReason != "" {
 		writeNoResult(w, "The function responded with status "+strconv.Itoa(int(storedResponse.GetStatus()))+", but "+
@@ -151,7 +151,7 @@ func writeStoredResponse(
 	for _, field := range storedResponse.GetHeaders() {
 		h[http.CanonicalHeaderKey(field.GetName())] = field.GetValues()
 	}
-	if onInternalListener {
+	if onInternalPort {
 		h.Add("Content-Security-Policy", httpapi.SandboxPolicy)
 	}
 	status := int(storedResponse.GetStatus())

@@ -59,9 +59,9 @@ func addressEvent(api *httpapi.API, w http.ResponseWriter, r *http.Request, info
 	isResolved := target.Namespace != "" || !functions.NamespaceRules().AreApart
 	if !isResolved {
 		_, ok := api.AwaitEnvironment(w, r, info, func(namespace string) bool {
-			outside, ambiguous := resolveShortName(functions, info)
-			if len(ambiguous) > 0 || (outside != "" && outside != functions.NamespaceRules().Shared()) {
-				return namespace != outside
+			unassigned, ambiguous := resolveShortName(functions, info)
+			if len(ambiguous) > 0 || (unassigned != "" && unassigned != functions.NamespaceRules().Shared()) {
+				return namespace != unassigned
 			}
 			return slices.ContainsFunc(functions.Subscribers(info.Name), isIn(namespace))
 		})

@@ -80,7 +80,7 @@ func recipientsOf(fx *apitest.Fixture, peer, event string, headers ...string) st
 
 func TestEventReachesOneEnvironment(t *testing.T) {
 	t.Parallel()
-	const outside = apitest.ExternalPeer
+	const unassigned = apitest.ExternalPeer
 	plain := newEnvironmentsFixture(t, &wire.NamespaceRules{})
 	withDefault := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
 	withPreview := newEnvironmentsFixture(t, &wire.NamespaceRules{Previews: []string{"pr-1"}})
@@ -96,23 +96,23 @@ func TestEventReachesOneEnvironment(t *testing.T) {
 		{withDefault, apitest.PreviewReplica, "only@prod", "mailer.prod"},
 		{withDefault, apitest.PreviewReplica, "inside@prod", "404"},
 		{withDefault, apitest.PreviewReplica, "inside@pr-1", "mailer.pr-1"},
-		{withDefault, outside, "paid", "mailer.prod"},
-		{withDefault, outside, "paid@pr-1", "mailer.pr-1"},
-		{withDefault, outside, "paid@nowhere", "404"},
-		{withDefault, outside, "preview", "404"},
-		{withDefault, outside, "audit", "audit.own"},
-		{plain, outside, "preview", "mailer.pr-1"},
-		{withPreview, outside, "preview", "404"},
-		{withPreview, outside, "paid", "mailer.prod"},
-		{plain, outside, "paid", "409"},
-		{plain, outside, "mixed", "mailer.prod"},
+		{withDefault, unassigned, "paid", "mailer.prod"},
+		{withDefault, unassigned, "paid@pr-1", "mailer.pr-1"},
+		{withDefault, unassigned, "paid@nowhere", "404"},
+		{withDefault, unassigned, "preview", "404"},
+		{withDefault, unassigned, "audit", "audit.own"},
+		{plain, unassigned, "preview", "mailer.pr-1"},
+		{withPreview, unassigned, "preview", "404"},
+		{withPreview, unassigned, "paid", "mailer.prod"},
+		{plain, unassigned, "paid", "409"},
+		{plain, unassigned, "mixed", "mailer.prod"},
 		// Names that contain the separator.
-		{plain, outside, "user@shop", "mailer.prod"},
-		{plain, outside, "paid@prod", "mailer.prod"},
+		{plain, unassigned, "user@shop", "mailer.prod"},
+		{plain, unassigned, "paid@prod", "mailer.prod"},
 		{plain, apitest.PreviewPod, "paid@prod", "mailer.pr-1"},
 		// The namespace of SlimFaas is no environment, so its subscribers listen beside one.
-		{plain, outside, "watched", "audit.own mailer.prod"},
-		{plain, outside, "audit", "audit.own"},
+		{plain, unassigned, "watched", "audit.own mailer.prod"},
+		{plain, unassigned, "audit", "audit.own"},
 		{plain, apitest.ProductionPod, "watched", "audit.own mailer.prod"},
 		{plain, apitest.ProductionReplica, "watched", "mailer.prod"},
 	} {
@@ -127,7 +127,7 @@ func TestLatePodPublishesNothingToProduction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
 		fx.SetEnvironment("pr-1", true)
-		fx.SetOutsideAddresses(nil, nil)
+		fx.SetUnassignedAddresses(nil, nil)
 		for event, want := range map[string]string{"paid": "503", "only": "503", "paid@prod": "mailer.prod"} {
 			if got := recipientsOf(fx, "10.2.0.7:4000", event); got != want {
 				t.Errorf("%s is for %s, want %s", event, got, want)
@@ -140,7 +140,7 @@ func TestInternalNetworkOpensNoPrivateEventToAnotherNamespacesReplica(t *testing
 	t.Parallel()
 	fx := newEnvironmentsFixture(t, &wire.NamespaceRules{})
 	fx.API.AccessRules.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
-	for peer, want := range map[string]string{apitest.PreviewReplica: "404", apitest.OutsidePod: "mailer.prod"} {
+	for peer, want := range map[string]string{apitest.PreviewReplica: "404", apitest.UnassignedPod: "mailer.prod"} {
 		if got := recipientsOf(fx, peer, "inside@prod"); got != want {
 			t.Errorf("inside@prod from %s is for %s, want %s", peer, got, want)
 		}

@@ -55,7 +55,7 @@ func (j Routes) resolveJob(w http.ResponseWriter, r *http.Request, info *httpapi
 		ref.resolved = name // also lists what a removed job of that name has left
 	}
 	if namespace := j.confiningNamespace(info); isHidden(match) && namespace != "" && job.ShortName(name) == name {
-		// The queue knows the namespace only of internal callers, and would take this one for an outside caller.
+		// The queue knows the namespace only of internal callers, and would take this one for an unassigned caller.
 		ref.resolved = job.QualifiedName(name, namespace)
 	}
 	return ref, true
@@ -79,11 +79,11 @@ func (j Routes) awaitNamespace(
 	case job.ShortName(name) != name:
 		return false, true
 	case j.api.Functions.NamespaceRules().AreApart:
-		outside := job.NamespaceOf(nil, match.GetJob())
-		if outside != "" && outside == j.api.Functions.NamespaceRules().Shared() && !match.GetHasNamesakes() {
+		unassigned := job.NamespaceOf(nil, match.GetJob())
+		if unassigned != "" && unassigned == j.api.Functions.NamespaceRules().Shared() && !match.GetHasNamesakes() {
 			return false, true
 		}
-		return j.api.AwaitEnvironment(w, r, info, func(namespace string) bool { return namespace != outside })
+		return j.api.AwaitEnvironment(w, r, info, func(namespace string) bool { return namespace != unassigned })
 	case match.GetHasNamesakes():
 		j.api.AwaitAddress(r, info)
 	}

@@ -93,7 +93,7 @@ func TestLatePodStartsNoJobInProduction(t *testing.T) {
 		fx := apitest.NewFixture(t)
 		fx.KeepNamespacesApart(&wire.NamespaceRules{DefaultNamespace: "prod"})
 		fx.SetEnvironment("pr-1", true)
-		fx.SetOutsideAddresses(nil, nil)
+		fx.SetUnassignedAddresses(nil, nil)
 		queue := &fakeQueue{
 			lookUp: func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
 				return &wire.ListJobsResponse{Match: &wire.JobMatch{Job: "payout.prod"}}, nil

@@ -85,7 +85,7 @@ type Routes struct {
 	Edge  Edge
 	// MaxReplicas limits PUT /scale for functions that set no ReplicaMax. Zero means no limit.
 	MaxReplicas int
-	// PublicListener is the address of the public listener, without a host name.
+	// PublicListener is the address of the public port, without a host name.
 	PublicListener statusview.Address
 	Log            *slog.Logger
 

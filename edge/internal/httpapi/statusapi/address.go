@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// redirectToDashboard redirects a browser on this machine from the public listener to the dashboard. For any
+// redirectToDashboard redirects a browser on this machine from the public port to the dashboard. For any
 // other caller it writes nothing and returns false. The redirect grants no permission, because the internal
 // listener authorizes each request itself.
 func (h *Home) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) bool {
@@ -21,15 +21,15 @@ func (h *Home) redirectToDashboard(w http.ResponseWriter, r *http.Request, info 
 		return false
 	}
 	dashboardPort := h.PublishedPorts[internalAddr.Port]
-	onInternalListener := access.Principal{Caller: h.api.AccessRules.Identify(access.Request{
-		PeerAddr:           info.Caller.Addr,
-		Host:               r.Host,
-		OnInternalListener: true,
+	onInternalPort := access.Principal{Caller: h.api.AccessRules.Identify(access.Request{
+		PeerAddr:       info.Caller.Addr,
+		Host:           r.Host,
+		OnInternalPort: true,
 	})}
 	switch {
 	case info.Caller.May(access.SeeInternalPort):
 		dashboardPort = cmp.Or(dashboardPort, internalAddr.Port)
-	case dashboardPort == 0 || !usesLoopbackHost(r) || !onInternalListener.May(access.Operate):
+	case dashboardPort == 0 || !usesLoopbackHost(r) || !onInternalPort.May(access.Operate):
 		return false
 	}
 	host := function.NormalizeHost(r.Host)

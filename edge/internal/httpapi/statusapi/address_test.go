@@ -46,7 +46,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 			t.Errorf("GET / with %+v: status = %d, want 200 exactly if there is no redirect", c, home.Code)
 		}
 		if w := get("/live"); w.Code != 404 {
-			t.Errorf("%+v: /live on the public listener: got %d, want 404", c, w.Code)
+			t.Errorf("%+v: /live on the public port: got %d, want 404", c, w.Code)
 		}
 	}
 }

@@ -33,11 +33,11 @@ type Server interface {
 // Dashboard serves the dashboard's static files and its stream of updates.
 type Dashboard struct {
 	Feed   Feed
-	Server Server // of the internal listener, which serves the dashboard
+	Server Server // of the internal port, which serves the dashboard
 }
 
 // register adds the event stream at /live and the static files at /front. The dashboard itself is
-// then served at / on the internal listener.
+// then served at / on the internal port.
 func (d *Dashboard) register(a *httpapi.API) {
 	a.Handle(route.DashboardStream, d.serveStream)
 	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {

@@ -71,7 +71,7 @@ func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 			"Sec-Fetch-Site: cross-site").Code,
 		"a DNS rebinding page": apitest.DoRequest(fx.API.InternalHandler(), apitest.LoopbackPeer, "GET",
 			"http://evil.example/live").Code,
-		"the public listener": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET", "/live").Code,
+		"the public port": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET", "/live").Code,
 	} {
 		if w != 404 {
 			t.Errorf("%s gets %d", caller, w)
@@ -118,11 +118,11 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 		}
 	}
 	if w := apitest.DoRequest(fx.API.PublicHandler(), apitest.ExternalPeer, "GET", "/front/app.js"); w.Code != 404 {
-		t.Errorf("the public listener has the page's files: %d", w.Code)
+		t.Errorf("the public port has the page's files: %d", w.Code)
 	}
 }
 
-// On the public listener, / redirects a local operator's browser to the dashboard. Other callers get the list
+// On the public port, / redirects a local operator's browser to the dashboard. Other callers get the list
 // of functions.
 func TestPublicRootRedirectsLocalOperatorsToDashboard(t *testing.T) {
 	t.Parallel()

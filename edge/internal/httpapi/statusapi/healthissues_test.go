@@ -69,7 +69,7 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 			checksPath).Body.String(),
 		"public, checks": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET",
 			checksPath).Body.String(),
-		"the public listener": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET",
+		"the public port": apitest.DoRequest(fx.API.PublicHandler(), apitest.LoopbackPeer, "GET",
 			"/?troubles").Body.String(),
 	} {
 		if strings.Contains(body, "Trouble") || strings.Contains(body, "SleepsAt") || strings.Contains(body, "Checks") ||

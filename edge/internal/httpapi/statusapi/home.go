@@ -43,7 +43,7 @@ type Home struct {
 	Dashboard *Dashboard
 	// PublishedPorts maps the listeners' ports to the ports that users connect to from outside a container.
 	PublishedPorts published.Ports
-	// PublicListener is the address of the public listener, without a host name.
+	// PublicListener is the address of the public port, without a host name.
 	PublicListener statusview.Address
 
 	api *httpapi.API
@@ -93,7 +93,7 @@ func startingReplicas(f *replica.Function) (names []string) {
 	return names
 }
 
-// RegisterHome registers GET /, an overview of the installation as HTML or JSON. On the internal listener,
+// RegisterHome registers GET /, an overview of the installation as HTML or JSON. On the internal port,
 // browsers get the dashboard instead.
 func RegisterHome(api *httpapi.API, h *Home) {
 	h.api = api
@@ -103,8 +103,8 @@ func RegisterHome(api *httpapi.API, h *Home) {
 	api.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 		wantsPage := httpapi.WantsHTMLPage(r)
 		if wantsPage && h.Dashboard != nil {
-			if (info.OnInternalListener && assets.Serve(w, r, "index.html")) ||
-				(!info.OnInternalListener && h.redirectToDashboard(w, r, info)) {
+			if (info.OnInternalPort && assets.Serve(w, r, "index.html")) ||
+				(!info.OnInternalPort && h.redirectToDashboard(w, r, info)) {
 				return
 			}
 		}

@@ -34,10 +34,10 @@ func (s *Routes) addressStream(w http.ResponseWriter, r *http.Request, info *htt
 		}
 	}
 	rules := functions.NamespaceRules()
-	outside, _ := rules.Resolve(environment.Published, "", candidates)
+	unassigned, _ := rules.Resolve(environment.Published, "", candidates)
 	_, ok = s.api.AwaitEnvironment(w, r, info, func(namespace string) bool {
 		inside, _ := rules.Resolve(environment.Published, namespace, candidates)
-		return cmp.Or(inside, namespace) != cmp.Or(outside, rules.DefaultNamespace())
+		return cmp.Or(inside, namespace) != cmp.Or(unassigned, rules.DefaultNamespace())
 	})
 	return ok
 }

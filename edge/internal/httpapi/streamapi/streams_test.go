@@ -118,7 +118,7 @@ func TestLatePodPublishesNoMessageToProduction(t *testing.T) {
 		fx := newStreamFixture()
 		fx.KeepNamespacesApart(&wire.NamespaceRules{DefaultNamespace: "prod"})
 		fx.SetEnvironment("pr-1", true)
-		fx.SetOutsideAddresses(nil, nil)
+		fx.SetUnassignedAddresses(nil, nil)
 		w := apitest.DoRequest(fx.API.PublicHandler(), "10.2.0.7:4000", "POST", "/publish-stream/orders")
 		if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "orders@pr-1") || fx.published != nil {
 			t.Errorf("got %d %s and the message %v, want 503 with orders@pr-1 and none", w.Code, w.Body, fx.published)

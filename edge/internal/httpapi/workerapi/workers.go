@@ -24,8 +24,8 @@ type Routes struct {
 	Hub Hub
 	// AllowAnyone lets anyone register any name. A worker that is admitted only by this setting counts as external.
 	AllowAnyone bool
-	// OnPublicListener serves /ws on the public and internal listeners too.
-	OnPublicListener bool
+	// OnPublicPort serves /ws on the public and internal ports too.
+	OnPublicPort bool
 
 	api *httpapi.API
 }
@@ -44,7 +44,7 @@ func Register(api *httpapi.API, routes Routes) http.Handler {
 		info.ResponseStream = counters.NewStandingStream()
 		routes.Hub.Accept(w, r, identity)
 	}
-	if routes.OnPublicListener {
+	if routes.OnPublicPort {
 		api.Handle(route.Worker, serveConnect)
 	}
 	return api.SingleRouteHandler(route.Worker, serveConnect)

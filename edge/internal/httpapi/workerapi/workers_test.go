@@ -25,7 +25,7 @@ func TestWorkerAuthentication(t *testing.T) {
 	for _, c := range []struct {
 		name, peer, header string
 		routes             workerapi.Routes
-		onPublicListener   bool
+		onPublicPort       bool
 		want               string
 	}{
 		{name: "a replica", peer: apitest.InternalPeer, want: `200 in "default"`},
@@ -40,20 +40,20 @@ func TestWorkerAuthentication(t *testing.T) {
 			name: "an external caller with AllowAnyone", peer: apitest.ExternalPeer, routes: workerapi.Routes{AllowAnyone: true},
 			want: `200 in ""`,
 		},
-		{name: "the public port", peer: apitest.InternalPeer, onPublicListener: true, want: "404"},
+		{name: "the public port", peer: apitest.InternalPeer, onPublicPort: true, want: "404"},
 		{
-			name: "a replica with OnPublicListener", peer: apitest.InternalPeer, onPublicListener: true,
-			routes: workerapi.Routes{OnPublicListener: true}, want: "200",
+			name: "a replica with OnPublicPort", peer: apitest.InternalPeer, onPublicPort: true,
+			routes: workerapi.Routes{OnPublicPort: true}, want: "200",
 		},
 		{
-			name: "an external caller with OnPublicListener", peer: apitest.ExternalPeer, onPublicListener: true,
-			routes: workerapi.Routes{OnPublicListener: true}, want: "401",
+			name: "an external caller with OnPublicPort", peer: apitest.ExternalPeer, onPublicPort: true,
+			routes: workerapi.Routes{OnPublicPort: true}, want: "401",
 		},
 	} {
 		fx := apitest.NewFixture(t)
 		c.routes.Hub = fakeHub{}
 		handler := workerapi.Register(fx.API, c.routes)
-		if c.onPublicListener {
+		if c.onPublicPort {
 			handler = fx.API.PublicHandler()
 		}
 		w := apitest.DoRequest(handler, c.peer, "GET", "/ws", "Connection: Upgrade", "Upgrade: websocket", c.header)

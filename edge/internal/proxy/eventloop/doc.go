@@ -26,7 +26,7 @@
 // # Design
 //
 // With one goroutine per connection, even a proxy without any rules is slower than nginx, because of thread switches
-// and reads that find no data. The loops run on Linux, for a public listener without TLS, unless EDGE_EVENT_LOOP=false.
+// and reads that find no data. The loops run on Linux, for a public port without TLS, unless EDGE_EVENT_LOOP=false.
 // A loop serves a sync call if the request is simple enough for the fast path apart from its size, a replica is ready,
 // and the response header arrives promptly. A hand-off includes the bytes that were already read.
 //

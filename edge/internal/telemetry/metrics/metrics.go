@@ -86,9 +86,9 @@ var (
 	largeUploadsDesc = newDesc("slimfaas_edge_uploads",
 		"Uploads of async call bodies over 1 MiB in progress on this edge.")
 	connsDesc = newDesc("slimfaas_edge_connections",
-		"Open connections on the public listener, excluding upgraded connections.")
+		"Open connections on the public port, excluding upgraded connections.")
 	rejectedConnsDesc = prometheus.NewDesc("slimfaas_edge_connections_turned_away_total",
-		"Connections on the public listener that were closed to stay within EDGE_MAX_CONNECTIONS.", nil, nil)
+		"Connections on the public port that were closed to stay within EDGE_MAX_CONNECTIONS.", nil, nil)
 	eventLoopCallsDesc = prometheus.NewDesc("slimfaas_edge_event_loop_calls_total",
 		"Sync calls served entirely by the event loop (EDGE_EVENT_LOOP).", nil, nil)
 	shedRequestsDesc = prometheus.NewDesc("slimfaas_edge_overload_refused_total",

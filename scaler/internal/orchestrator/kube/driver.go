@@ -111,10 +111,10 @@ func (d *Driver) Environments() (all map[string]*orchestrator.Environment) {
 	return all
 }
 
-// OutsideAddresses implements orchestrator.EnvironmentLister.
-func (d *Driver) OutsideAddresses() (known, released []string) {
+// UnassignedAddresses implements orchestrator.EnvironmentLister.
+func (d *Driver) UnassignedAddresses() (known, released []string) {
 	d.view.withLatest(func(cluster *clusterCache) {
-		known = append(cluster.claims.NodeIPs(), cluster.outsidePodIPs()...)
+		known = append(cluster.claims.NodeIPs(), cluster.unassignedPodIPs()...)
 		released = cluster.releasedIPs()
 	})
 	return known, released

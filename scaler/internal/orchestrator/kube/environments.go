@@ -34,7 +34,7 @@ type environment struct {
 	// declarers holds the annotated objects that make the namespace an environment.
 	declarers map[workloadRef]bool
 	// lastPods holds the names of the pods that outlive the last declarer. When a namespace is deleted, its Deployments
-	// may go first, and its pods must not become outside callers then.
+	// may go first, and its pods must not become unassigned callers then.
 	lastPods map[string]bool
 	built    *orchestrator.Environment // nil after a change
 }
@@ -143,9 +143,9 @@ func (cluster *clusterCache) buildEnvironments() map[string]*orchestrator.Enviro
 	return all
 }
 
-// outsidePodIPs returns the addresses of the pods that belong to no environment. It leaves out stopping pods, whose
+// unassignedPodIPs returns the addresses of the pods that belong to no environment. It leaves out stopping pods, whose
 // addresses are about to be reassigned.
-func (cluster *clusterCache) outsidePodIPs() (ips []string) {
+func (cluster *clusterCache) unassignedPodIPs() (ips []string) {
 	for namespace, pods := range cluster.namespacePods {
 		e := cluster.environments.byNamespace[namespace]
 		for name, pod := range pods {

@@ -74,11 +74,11 @@ func TestEnvironmentListsItsPodsUntilTheyEnd(t *testing.T) {
 	}
 }
 
-func TestOutsideAddressesAreThoseThatNoNewPodCanHave(t *testing.T) {
+func TestUnassignedAddressesAreThoseThatNoNewPodCanHave(t *testing.T) {
 	t.Parallel()
 	s := &watchSession{sessionCache: newClusterCache("")}
 	s.sessionCache.putObject(testDeployment("api", 1, 1, nil))
-	outside := func(p *corev1.Pod) { p.Namespace = "ingress" }
+	unassigned := func(p *corev1.Pod) { p.Namespace = "ingress" }
 	exited := func(p *corev1.Pod) { p.Status.Phase = corev1.PodSucceeded }
 	onNode := func(p *corev1.Pod) { p.Status.HostIPs = []corev1.HostIP{{IP: "192.168.0.1"}} }
 	for _, step := range []struct {
@@ -87,23 +87,23 @@ func TestOutsideAddressesAreThoseThatNoNewPodCanHave(t *testing.T) {
 		want   string // the known addresses, and the released ones
 	}{
 		{"a pod of an environment", func() { putOrdinaryPod(s, "seed", "10.0.0.1", onNode) }, "[192.168.0.1] []"},
-		{"another pod", func() { putOrdinaryPod(s, "proxy", "10.0.0.2", outside) }, "[10.0.0.2 192.168.0.1] []"},
+		{"another pod", func() { putOrdinaryPod(s, "proxy", "10.0.0.2", unassigned) }, "[10.0.0.2 192.168.0.1] []"},
 		{"it is stopping", func() {
-			putOrdinaryPod(s, "proxy", "10.0.0.2", outside, podtest.DeletedAt(time.Now()))
+			putOrdinaryPod(s, "proxy", "10.0.0.2", unassigned, podtest.DeletedAt(time.Now()))
 		}, "[192.168.0.1] []"},
 		{"it is gone", func() { s.updateClaims(objectName{"ingress", "proxy"}, nil) }, "[192.168.0.1] [10.0.0.2]"},
 		{"a run shows its address only after its exit", func() {
-			putOrdinaryPod(s, "cron", "10.0.0.3", outside, exited)
+			putOrdinaryPod(s, "cron", "10.0.0.3", unassigned, exited)
 		}, "[192.168.0.1] [10.0.0.2 10.0.0.3]"},
 		{"the watch starts again", func() {
 			previous := s.sessionCache
 			s.sessionCache = newClusterCache("")
 			s.sessionCache.inheritEnvironments(previous)
 		}, "[] [10.0.0.1 10.0.0.2 10.0.0.3]"},
-		{"an address is reused", func() { putOrdinaryPod(s, "next", "10.0.0.2", outside) }, "[10.0.0.2] [10.0.0.1 10.0.0.3]"},
+		{"an address is reused", func() { putOrdinaryPod(s, "next", "10.0.0.2", unassigned) }, "[10.0.0.2] [10.0.0.1 10.0.0.3]"},
 	} {
 		step.change()
-		known, released := (&Driver{view: &clusterView{cluster: s.sessionCache}}).OutsideAddresses()
+		known, released := (&Driver{view: &clusterView{cluster: s.sessionCache}}).UnassignedAddresses()
 		slices.Sort(known)
 		slices.Sort(released)
 		if got := fmt.Sprint(known, released); got != step.want {
