@@ -1,4 +1,4 @@
-# SlimFaas on Docker (docs/guides/docker.md): run `make up` or `docker compose up -d`, then open http://localhost:30021
+# SlimFaas on Docker (docs/operations/docker.md): run `make up` or `docker compose up -d`, then open http://localhost:30021
 #
 # Any container on the network `slimfaas` with the label SlimFaas/Function: "true" is a function, whichever Compose
 # project it belongs to.

@@ -29,7 +29,7 @@ FROM base AS scaler-settings
 EXPOSE 3264 9090
 ENTRYPOINT ["/scaler"]
 
-# Everything in one container. It begins as root, and only docker-driver stays that (docs/guides/docker.md).
+# Everything in one container. It begins as root, and only docker-driver stays that (docs/operations/docker.md).
 FROM base AS slimfaas-settings
 USER 0:0
 COPY --chown=65532:65532 deploy/images/empty /data

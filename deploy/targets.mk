@@ -59,7 +59,7 @@ docker_socket = $(if $(filter Linux,$(shell uname -s)),$(patsubst unix://%,%,$(f
 up: export DOCKER_SOCKET_PATH ?= $(or $(docker_socket),/var/run/docker.sock)
 up: export EDGE_PORTS ?= $(call ports_from,30021)
 up: export EDGE_OPERATOR_PORTS ?= $(call ports_from,30031)
-up: images ## run SlimFaas in containers (docs/guides/docker.md): EDGES=3 for three edges, each on its own port
+up: images ## run SlimFaas in containers (docs/operations/docker.md): EDGES=3 for three edges, each on its own port
 	@$(COMPOSE) unpause >/dev/null 2>&1 || true # compose v2 cannot start a function that sleeps as a paused container
 	@$(COMPOSE) up -d --scale edge=$(EDGES)
 	@for _ in {1..60}; do \

@@ -93,9 +93,9 @@ func (s *stack) wakeReplicas(t *testing.T, function string, replicas int) (ids [
 	return ids
 }
 
-// testReadmeExamples checks the behavior that README.md and docs/guides/docker.md describe.
+// testReadmeExamples checks the behavior that README.md and docs/operations/docker.md describe.
 func testReadmeExamples(t *testing.T, s *stack) {
-	t.Run("its own Compose file", func(t *testing.T) { testReadmeComposeFile(t, s) })
+	t.Run("its own Compose file", func(t *testing.T) { testDocumentedProject(t, s) })
 	t.Run("sleeps and wakes", func(t *testing.T) {
 		eventually(t, "the container stops", func() error {
 			if ids := s.listContainers(t, "fibonacci1", "running"); len(ids) != 0 {

@@ -42,7 +42,7 @@ compose-allinone:
 	  ./engine.sh bash -euc 'flock . $(images_of_bin) ONLY="slimfaas demo-function" && $(ALLINONE_TESTS)'
 compose-stack:
 	@cd integration/compose && ./engine.sh bash -euc 'flock . $(images_of_bin) && $(STACK_TESTS)'
-e2e-podman: # the example of docs/guides/docker.md on a private Podman, with the binaries that e2e-compose built
+e2e-podman: # the example of docs/operations/docker.md on a private Podman, with the binaries that e2e-compose built
 	@if [ "$$(id -u)" != 0 ] || ! command -v podman >/dev/null; then \
 	  echo "not tried on Podman: that needs root, and Debian's podman, netavark and aardvark-dns"; exit; fi; \
 	cd integration/compose && ENGINE=podman COMPOSE="$(COMPOSE)" \

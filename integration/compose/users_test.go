@@ -41,7 +41,7 @@ func (s *shopProject) runCompose(t *testing.T, args ...string) {
 }
 
 // mayWakeAt returns when SlimFaas may start a container after a user's action that ended at endedAt. It leaves the
-// containers of Compose 1 alone for the time that docs/guides/docker.md gives.
+// containers of Compose 1 alone for the time that docs/operations/docker.md gives.
 func (s *shopProject) mayWakeAt(action string, endedAt time.Time) time.Time {
 	const afterDeployment = 10 * time.Second
 	isLeftAlone := s.isCompose1 && slices.Contains([]string{"stop", "kill", "crash"}, action)

@@ -30,7 +30,7 @@ func internalURL(t *testing.T, container string) string {
 	return "http://" + docker(t, "inspect", "-f", address, container) + ":5001"
 }
 
-// checkDashboard checks the dashboard of a container that was started as in docs/guides/docker.md. name is a
+// checkDashboard checks the dashboard of a container that was started as in docs/operations/docker.md. name is a
 // function that has already been called.
 func checkDashboard(t *testing.T, container, name string) {
 	t.Helper()

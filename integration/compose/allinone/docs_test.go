@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -17,8 +18,9 @@ import (
 )
 
 const (
-	composePage = "docs/getting-started/compose.md"
-	dockerPage  = "docs/guides/docker.md"
+	composePage   = "docs/getting-started/compose.md"
+	dockerPage    = "docs/guides/docker.md"
+	containerPage = "docs/operations/docker.md"
 )
 
 // readDocsBlock returns the first code block in the given language between a heading and the next heading.
@@ -107,13 +109,38 @@ func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 	eventually(t, "an operator's wake starts what its user stopped", helloCheck(t, "shop"))
 }
 
+// Only the image of nginx differs, because the engine cannot pull it.
+func TestDocsExampleOfReadme(t *testing.T) {
+	const readme, heading, welcome = "README.md", "### With Docker Compose", "Welcome to nginx!"
+	nginx := nginxStandIn
+	nginx.image = "slimfaas-test/nginx"
+	nginx.instructions = append(slices.Clone(nginx.instructions),
+		`RUN echo 'server { listen 80; return 200 "`+welcome+`"; }' >/etc/nginx/conf.d/default.conf`)
+	nginx.build(t)
+	p := newProject(t, "readme")
+	p.write(strings.NewReplacer("image: nginx", "image: "+nginx.image, "/var/run/docker.sock:", engineSocket()+":").
+		Replace(readDocsBlock(t, readme, heading, "yaml")))
+	blocks := docpage.Blocks(t, "../../../"+readme, heading, "sh")
+	const call = "curl http://localhost:30021/function/shop/"
+	if body := runDocumentedCommands(t, p.dir, blocks[0])[call]; body != welcome {
+		t.Errorf("the first response = %q, want %q", body, welcome)
+	}
+	checkDashboard(t, p.containerOf("slimfaas"), "shop")
+	sleep, wake, _ := strings.Cut(blocks[1], "\n")
+	runDocumentedCommands(t, p.dir, sleep)
+	p.awaitState("shop", "exited")
+	if body := runDocumentedCommands(t, p.dir, wake)[call]; body != welcome {
+		t.Errorf("the response after a sleep = %q, want %q", body, welcome)
+	}
+}
+
 func TestDocsExampleWithoutComposeFile(t *testing.T) {
 	testkit.SkipIfShort(t)
 	t.Cleanup(func() {
 		docker(t, "rm", "-f", "-v", "slimfaas", "hello")
 		docker(t, "volume", "rm", "slimfaas")
 	})
-	outputs := runDocumentedCommands(t, t.TempDir(), readDocsBlock(t, dockerPage, "## Run without Compose", "sh"))
+	outputs := runDocumentedCommands(t, t.TempDir(), readDocsBlock(t, containerPage, "## Run without Compose", "sh"))
 	if body := outputs["curl http://localhost:30021/function/hello/hello/world"]; body != "Hello world\n" {
 		t.Errorf("the function returned %q", body)
 	}

@@ -132,7 +132,7 @@ func TestHomeServerWithCaddyAndSocketProxy(t *testing.T) {
 	h.edit("server/compose.yaml", `- .*:/var/run/docker.sock`, "")
 	h.edit("server/compose.yaml", `"./Caddyfile`, `"`+engineSocket()+`:/docker.sock", $0`)
 	h.edit("server/compose.yaml", `environment:`, "$0\n      DOCKER_HOST: tcp://reverse-proxy:2375")
-	page, err := os.ReadFile("../../../docs/guides/docker.md")
+	page, err := os.ReadFile("../../../docs/operations/docker.md")
 	h.must(err)
 	var routes []string
 	for _, match := range regexp.MustCompile("`([A-Z]+) (/[^`]+)`").FindAllStringSubmatch(string(page), -1) {

@@ -12,10 +12,6 @@
 // A starting agent treats every running container as wanted. It stores only what the engine does not show; see
 // savedState.
 //
-// A function is called on the first network that it shares with SlimFaas, in the order of SCALER_DOCKER_NETWORKS or
-// else of the alphabet. Without SlimFaas/Port, it is called on the highest port that it exposes, or on 80 instead of
-// 443 unless it has a TCP port.
-//
 // A function on a private network is never stopped if it publishes a port, if a running service that is not a
 // function depends on it, or if neither a dependent function nor its wake group could wake it.
 //

@@ -14,7 +14,7 @@ const containerDrainTimeout = 6 * time.Second
 
 // containerPorts returns the ports of the all-in-one container, which runs one edge, one queue node and one scaler
 // (which decides how many replicas run). Each program keeps the ports that it has in a container of its own
-// (docs/guides/docker.md), except that the admin ports are consecutive.
+// (docs/operations/docker.md), except that the admin ports are consecutive.
 //
 // The "bus" port is for clients of the message bus, and "routes" is for the bus's connections between queue nodes.
 func containerPorts(publicPort int) []ports.Request {

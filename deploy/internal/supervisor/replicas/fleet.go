@@ -7,9 +7,7 @@
 // function needs, and the fleet runs them. If the manifest configures no health check, the default path
 // /health is tried, and an open port is enough if that path does not exist.
 //
-// A replica's port is the one in SlimFaas/Port, else the one in $PORT, else the first on which its process or a child
-// responds to HTTP. Once a command has served its port itself, an unrelated process that takes the port over gets no
-// calls. Before that, a program that opens a fixed port during a reload can briefly get them.
+// Once a command has served its port itself, an unrelated process that takes the port over gets no calls.
 package replicas
 
 import (
