@@ -169,7 +169,7 @@ func TestHelmNamespaceSleepsAndReturns(t *testing.T) {
 	_, body, err := a.edge.fetch(http.MethodGet, "/function/frontend.blog/", "", http.StatusServiceUnavailable,
 		"Prefer", "wait=3")
 	if err != nil || strings.Contains(string(body), "broken") {
-		t.Errorf("an unassigned caller that gives up gets %q, %v, want 503 without a follower's name", body, err)
+		t.Errorf("an external caller that gives up gets %q, %v, want 503 without a follower's name", body, err)
 	}
 	a.waitForText(edgeCommand+"explain frontend.blog", "follower broken.blog")
 	t.Logf("figure page beside a crashing follower: %v", a.visit(strings.Replace(awake, " ", " broken=1 ", 1)))
