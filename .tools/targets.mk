@@ -42,6 +42,7 @@ docs: docs-api ## generate the reference pages from the code
 	@go run ./deploy/internal/refdoc
 	@UPDATE=1 go test -count=1 -run TestManualShowsThePolicy ./edge/internal/access
 	@UPDATE=1 go test -count=1 -run '^TestCommandReference$$' ./deploy/slimfaas
+	@cd integration && UPDATE=1 go test -count=1 -run '^TestManualListsAllowedDifferences$$' ./transparency
 docs-api: build ## generate the OpenAPI document, the HTTP API reference and the page of problem types
 	@bin/edge surface | (cd integration && go run ./openapi/generate ..)
 tidy: ## run go mod tidy in each module

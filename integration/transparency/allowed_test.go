@@ -79,8 +79,8 @@ var allowances = []allowance{
 		pattern:    `^response (field|trailer) date: "" ->`,
 	},
 	{
-		difference: "A response without CORS headers gains `Access-Control-Allow-Origin`.",
-		reason:     "`EDGE_CORS_ALLOW_ORIGIN` applies unless the function has its own policy; on ports, only if set.",
+		difference: "A response without CORS headers gains `Access-Control-Allow-Origin` if the page's origin is allowed. By default, only pages on `localhost` are, and none on a function's ports or under `slimfaas up`.",
+		reason:     "A front end under development can call its API. You can [name other origins](../guides/routing.md#allow-requests-from-other-origins-cors).",
 		pattern:    `^response field access-control-allow-origin: "" -> "\*"$`,
 	},
 	{
@@ -170,7 +170,7 @@ var allowances = []allowance{
 		protection: "waiting page", outcomes: `503 complete`,
 	},
 	{
-		difference: "A WebSocket or event stream is closed [before its replica stops](stopping.md#standing-connections). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough. A switch also ends a gRPC stream or GET feed that has been silent for 30 seconds.",
+		difference: "A WebSocket or event stream is closed [before its replica stops](#standing-connections). For a restart, a pause or a switch in an exclusive group, five seconds of silence are enough. A switch also ends a gRPC stream or GET feed that has been silent for 30 seconds.",
 		reason:     "It would never end by itself, and its client reconnects.",
 		protection: "standing connection", outcomes: `101 cut|200 ended early`,
 	},
@@ -254,7 +254,7 @@ func matches(pattern, text string) bool {
 var compiledPatterns sync.Map
 
 func TestManualListsAllowedDifferences(t *testing.T) {
-	const page = "../../docs/guides/sync-calls.md"
+	const page = "../../docs/reference/differences.md"
 	const marker = "<!-- The rest of this page is generated from integration/transparency/allowed_test.go. -->\n"
 	text, err := os.ReadFile(page)
 	harness.Must(t, err)

@@ -99,7 +99,7 @@ var ambiguousRequests = []struct{ target, fields, body string }{
 }
 
 // testCallTypesGetSameHeaders checks that a function receives the same request line and header whether a
-// request is sent as a sync call, an async call or an event. The fields listed in docs/guides/sync-calls.md are
+// request is sent as a sync call, an async call or an event. The fields listed in docs/reference/differences.md are
 // exempt.
 func testCallTypesGetSameHeaders(t *testing.T, st *clientStack) {
 	ignoredHeaders := documentedDifferences(t)
@@ -143,16 +143,16 @@ func testCallTypesGetSameHeaders(t *testing.T, st *clientStack) {
 }
 
 // documentedDifferences returns the canonical names of the header fields that, according to
-// docs/guides/sync-calls.md, differ between call types.
+// docs/reference/differences.md, differ between call types.
 func documentedDifferences(t *testing.T) map[string]bool {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/guides/sync-calls.md")
+	page, err := os.ReadFile("../../docs/reference/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, afterHeading, ok := strings.Cut(string(page), "| Header | Sync call | Async call | Event |\n")
 	if !ok {
-		t.Fatal("docs/guides/sync-calls.md has no table of the fields that differ")
+		t.Fatal("docs/reference/differences.md has no table of the fields that differ")
 	}
 	table, _, _ := strings.Cut(afterHeading, "\n\n")
 	names := map[string]bool{}

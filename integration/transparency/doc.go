@@ -2,7 +2,7 @@
 // alone: each scenario runs both ways, and what the client and the application saw is compared.
 //
 // A difference fails unless the table in allowed_test.go allows it. That table generates the list in
-// docs/guides/sync-calls.md. limits_test.go names every timer and limit of the request path.
+// docs/reference/differences.md. limits_test.go names every timer and limit of the request path.
 //
 // TestTransparency has the scenarios, with a client and an application of our own. TestClients puts third-party clients
 // in front of the edge, and TestOrdinaryServers third-party servers behind it.
