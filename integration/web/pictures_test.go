@@ -29,11 +29,7 @@ import (
 // TestPictures writes the screenshots for docs/operations/dashboard.md to the directory
 // SLIMFAAS_PICTURES. Run it with `make pictures`.
 func TestPictures(t *testing.T) {
-	testkit.SkipIfShort(t)
-	dir := os.Getenv("SLIMFAAS_PICTURES")
-	if dir == "" {
-		t.Skip("SLIMFAAS_PICTURES is not set")
-	}
+	dir := picturesDir(t)
 	b := startBrowser(t)
 	const demo = "demo-function" // found through PATH, because the pictures show the command
 	const shortIdle = `SlimFaas/TimeoutSecondBeforeSetReplicasMin: "8"`
@@ -48,7 +44,7 @@ func TestPictures(t *testing.T) {
 	} {
 		fmt.Fprintf(&functions, `  %s:
     command: [%q]
-    environment: {START_DELAY_MS: "1200", HOLD_MB: "120"}
+    environment: {START_DELAY_MS: "400", HOLD_MB: "40"}
     annotations: {SlimFaas/Function: "true", %s}
 `, name, demo, settings)
 	}
@@ -90,23 +86,8 @@ func TestPictures(t *testing.T) {
 		post("/async-function/thumbnails/slow?ms=900")
 	}
 	pause(20 * time.Second)
-	saveLightAndDark := func(name string, width, height int64, selector string) {
-		for _, scheme := range []string{"light", "dark"} {
-			p.emulateDisplay(width, height, 1.5, scheme)
-			frame := decodePNG(t, takeScreenshot(p, selector))
-			writeImage(t, filepath.Join(dir, name+"-"+scheme+".png"), func(w *bytes.Buffer) error {
-				return png.Encode(w, toPaletted(frame, commonColors(frame)))
-			})
-		}
-	}
-	saveScreenshot := func(name string, source tab, selector string) {
-		frame := decodePNG(t, takeScreenshot(source, selector))
-		writeImage(t, filepath.Join(dir, name+".png"), func(w *bytes.Buffer) error {
-			return png.Encode(w, toPaletted(frame, commonColors(frame)))
-		})
-	}
-	saveLightAndDark("functions", 1280, 840, "")
-	saveLightAndDark("phone", 390, 844, "")
+	p.saveLightAndDark(filepath.Join(dir, "functions"), 1280, 840, "")
+	p.saveLightAndDark(filepath.Join(dir, "phone"), 390, 844, "")
 
 	p.emulateDisplay(1200, 900, 1.5, "light")
 	treeLines := accessibilityTree(p)
@@ -114,7 +95,7 @@ func TestPictures(t *testing.T) {
 	p.pressKeys(strings.Repeat(kb.ArrowLeft, 5))
 	p.waitFor("keys have chosen a moment", "document.activeElement.querySelector('.tooltip') !== null")
 	p.waitFor("the tooltip has room", "document.querySelector('.metrics').style.paddingBottom = '3.5rem', true")
-	saveScreenshot("keyboard", p, overallPlots)
+	p.saveScreenshot(filepath.Join(dir, "keyboard"), overallPlots)
 	p.waitFor("the room is removed", "document.querySelector('.metrics').style.paddingBottom = '', true")
 	p.waitFor("the plot is left", "document.activeElement.blur(), true")
 
@@ -139,14 +120,14 @@ func TestPictures(t *testing.T) {
 		jsPageContains("fn-invoices-1 | listening")+" && "+jsPageContains("fn-invoices-1 ready"))
 	p.waitFor("the table has its head at its top",
 		"scrollTo(0, 0), document.querySelector('.filters').style.visibility = 'hidden', true")
-	saveLightAndDark("function", 1280, 960, "table")
+	p.saveLightAndDark(filepath.Join(dir, "function"), 1280, 960, "table")
 	p.waitFor("a call opens",
 		"document.querySelector('section a[href*=\"c=\"]')?.click(), document.querySelector('.call') !== null")
 	p.waitFor("its steps are there", jsPageContains("Failed permanently"))
-	saveLightAndDark("call", 1200, 900, ".call")
+	p.saveLightAndDark(filepath.Join(dir, "call"), 1200, 900, ".call")
 
 	p.waitFor("the finished calls open", "location.hash = 'tab=calls&state=Finished', "+jsPageContains("Succeeded"))
-	saveLightAndDark("calls", 1200, 440, "")
+	p.saveLightAndDark(filepath.Join(dir, "calls"), 1200, 440, "")
 
 	post("/job/nightly-backup")
 	p.waitFor("the jobs open", "location.hash = 'tab=jobs', true")
@@ -156,7 +137,7 @@ func TestPictures(t *testing.T) {
 	p.waitFor("the runs have ended", jsPageContains("Succeeded")+" && "+jsPageContains("failed 3 times in a row"))
 	p.waitFor("the job opens", jsOpenRow("send-reminders"))
 	p.waitFor("the output is there", jsLogContains("refused the login"))
-	saveLightAndDark("jobs", 1200, 900, ".jobs")
+	p.saveLightAndDark(filepath.Join(dir, "jobs"), 1200, 900, ".jobs")
 
 	storeData(t, c, "POST", "sets/cart-1042?ttl=1800000", "",
 		`{"customer": 1042, "items": [{"sku": "TEA-250", "count": 2}]}`)
@@ -167,11 +148,66 @@ func TestPictures(t *testing.T) {
 	p.waitFor("the data opens", jsOpenTab("Data"))
 	p.waitFor("a value opens", jsClickLabel("View cart-1042"))
 	p.waitFor("its content is there", jsPageContains("TEA-250"))
-	saveLightAndDark("data", 1200, 900, ".data")
+	p.saveLightAndDark(filepath.Join(dir, "data"), 1200, 900, ".data")
 
 	treeTab := renderTree(b, treeLines)
 	treeTab.emulateDisplay(1000, 900, 1.5, "light")
-	saveScreenshot("screen-reader", treeTab, "body")
+	treeTab.saveScreenshot(filepath.Join(dir, "screen-reader"), "body")
+}
+
+// TestPicturesOfWaitingPage shows the page in a second cold start, when it knows how long one takes.
+func TestPicturesOfWaitingPage(t *testing.T) {
+	dir := picturesDir(t)
+	b := startBrowser(t)
+	c := cluster.Start(t, cluster.Options{
+		Functions: fmt.Sprintf(`  wiki:
+    command: [%q]
+    environment: {START_DELAY_MS: "6000"}
+    annotations: {SlimFaas/Function: "true", SlimFaas/IdleTimeout: "1", SlimFaas/WaitingPage: "true"}
+`, filepath.Join(cluster.Bin(), "demo-function")),
+	})
+	dashboard := b.openDashboard(dashboardURL(c, 0))
+	for _, scheme := range []string{"", "light", "dark"} {
+		dashboard.waitFor("the wiki sleeps", jsRowContains("wiki", "Asleep"))
+		if scheme != "" {
+			p := b.newTab()
+			p.emulateDisplay(720, 300, 1.5, scheme)
+			p.runActions("the wiki opens", chromedp.Navigate(c.URL(0)+"/function/wiki/"))
+			p.waitFor("the page gives the usual time", jsPageContains("usually takes"))
+			p.saveScreenshot(filepath.Join(dir, "waiting-"+scheme), "")
+			p.close()
+		}
+		expectGet(t, c, "/function/wiki/", 200)
+	}
+}
+
+// picturesDir returns the directory for the pictures, or skips the test if there is none.
+func picturesDir(t *testing.T) string {
+	t.Helper()
+	testkit.SkipIfShort(t) // the pictures take minutes
+	dir := os.Getenv("SLIMFAAS_PICTURES")
+	if dir == "" {
+		t.Skip("SLIMFAAS_PICTURES is not set")
+	}
+	return dir
+}
+
+// saveLightAndDark saves a screenshot in each color scheme, whose name it appends to stem.
+func (ta tab) saveLightAndDark(stem string, width, height int64, selector string) {
+	ta.t.Helper()
+	for _, scheme := range []string{"light", "dark"} {
+		ta.emulateDisplay(width, height, 1.5, scheme)
+		ta.saveScreenshot(stem+"-"+scheme, selector)
+	}
+}
+
+// saveScreenshot writes the result of takeScreenshot to stem with the extension .png.
+func (ta tab) saveScreenshot(stem, selector string) {
+	ta.t.Helper()
+	frame := decodePNG(ta.t, takeScreenshot(ta, selector))
+	writeImage(ta.t, stem+".png", func(w *bytes.Buffer) error {
+		return png.Encode(w, toPaletted(frame, commonColors(frame)))
+	})
 }
 
 // takeScreenshot captures the viewport, or the element that matches selector with a small margin.
@@ -327,7 +363,7 @@ func toPaletted(p image.Image, palette color.Palette) *image.Paletted {
 	return out
 }
 
-func writeImage(t *testing.T, path string, encode func(*bytes.Buffer) error) {
+func writeImage(t testing.TB, path string, encode func(*bytes.Buffer) error) {
 	t.Helper()
 	var b bytes.Buffer
 	if err := encode(&b); err != nil {

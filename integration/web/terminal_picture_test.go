@@ -9,16 +9,11 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/integration/internal/cluster"
-	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // TestPicturesOfTerminal records README's animation: real commands, with their real output and duration.
 func TestPicturesOfTerminal(t *testing.T) {
-	testkit.SkipIfShort(t)
-	dir := os.Getenv("SLIMFAAS_PICTURES")
-	if dir == "" {
-		t.Skip("SLIMFAAS_PICTURES is not set")
-	}
+	dir := picturesDir(t)
 	path := "PATH=" + cluster.Bin() + string(os.PathListSeparator) + os.Getenv("PATH")
 	project, home := t.TempDir(), t.TempDir()
 	const manifest = `functions: {shop: {command: [demo-function], environment: {START_DELAY_MS: "1500"}}}`
