@@ -6,13 +6,13 @@ intro: |
 
   | Platform | Where to write them |
   |---|---|
-  | Kubernetes | `metadata.annotations` of the pod template, or of the Deployment or StatefulSet itself |
+  | Kubernetes | `metadata.annotations` of the pod template, or of the Deployment or StatefulSet itself. [Some](#kubernetes-namespaces) also work on a Namespace, as the defaults of its functions. |
   | Docker Compose | `labels` of the service |
   | `slimfaas up` | `annotations` of the function in the [manifest](manifest.md) |
 
   An invalid value affects only its own function, which is then shown as `Broken`. A misspelled visibility or trust level
   instead causes a warning, and counts as `Private` or `Untrusted`. An unknown annotation causes a warning
-  that names the closest match, and a [mistyped access annotation](../concepts/access-control.md#mistyped-annotations) closes
+  that names the closest match, and a [mistyped access annotation](diagnostics.md#an-access-annotation-is-mistyped) closes
   the function. Run `slimfaas validate FILE` before you deploy, or `slimfaas explain NAME` afterwards.
 undocumented:
   SlimFaas/ExcludeDeploymentsFromVisibilityPrivate: only recognized in order to name its replacement
@@ -32,7 +32,18 @@ sections:
         type: port
         unset: detected from the container's ports, or from the port that the process listens on
         example: "8080"
-        description: The port to which SlimFaas sends calls. Set it if the application has several ports.
+        description: |-
+          The port to which SlimFaas sends calls. Set it if the application has several ports. `slimfaas explain` shows the port in use.
+
+          Without this annotation, SlimFaas takes the first port that exists:
+
+          | Platform | Ports, in order |
+          |---|---|
+          | Kubernetes | The target port of a Service that selects the pods or names the function, preferably the Service with the function's name. A container port named `http`, `web` or `http-…`. The port of an `httpGet` readiness probe. The first container port. |
+          | Docker | The highest port that the container exposes, but 80 instead of 443 unless the function has a TCP port in `SlimFaas/Listen`. |
+          | `slimfaas up` | The port in `$PORT`. The first port on which the process or one of its children responds to HTTP. |
+
+          Among the ports of a Service, those named `http…` or `web` come first, then port 80, then port 443. Ports named `metrics`, `prometheus` or `admin` are never used.
 
   - title: Sleeping and waking
     intro: See [Scale to zero](../concepts/scale-to-zero.md).
@@ -253,7 +264,7 @@ sections:
         dotnet: true
         description: Timeouts and retries of sync calls (`DefaultSync`), async calls (`DefaultAsync`) and events (`DefaultPublish`), and the protocol of the replicas (`HttpTransport`).
         fields:
-          - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response. It limits the wait for the headers of an accepted [gRPC call](../guides/sync-calls.md#use-grpc) only if it is set."}
+          - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response. It limits the wait for the headers of an accepted [gRPC call](../guides/grpc.md#give-your-calls-a-deadline) only if it is set."}
           - {name: "DefaultSync.{TimeoutRetries,HttpStatusRetries}", type: array, description: "Accepted but ignored, because sync calls are not retried."}
           - {name: "Default{Async,Publish}.HttpTimeout", type: duration, default: "120", description: "The timeout of one attempt. For an async call, this includes the wait for a callback."}
           - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, and `[]` disables retries."}
@@ -416,7 +427,7 @@ sections:
   - title: Ports
     intro: >-
       These annotations give a function ports of its own on the edges. The operator allows such ports with
-      `EDGE_LISTEN_PORTS`. See [Security](../operations/security.md) before you open a TCP port.
+      `EDGE_LISTEN_PORTS`. Before you open a TCP port, [choose who may connect](../guides/existing-application.md#tcp-ports).
     entries:
       - name: SlimFaas/Listen
         type: list of ports
@@ -524,7 +535,7 @@ sections:
           | `Private:/{tenant}/admin`, `Private:*.php` | Every path that no valid rule matches is private. |
           | `Public:/docs/{id}` | The rule is ignored. |
       - name: SlimFaas/RequireKey
-        type: boolean, or list of key holders
+        type: boolean, or list of key names
         default: "false"
         example: ci,partner
         description: >-
@@ -544,8 +555,8 @@ sections:
         example: http://localhost:5173
         description: >-
           The origins for which SlimFaas adds [CORS headers](../guides/routing.md#allow-requests-from-other-origins-cors) if
-          the function sends none. `*` allows all, and `none` leaves CORS to the function. Outside `slimfaas up`,
-          `EDGE_CORS_ALLOW_ORIGIN` must allow the origin too.
+          the function sends none. `*` allows all, and `none` leaves CORS to the function. The annotation is enough by itself. If
+          `EDGE_CORS_ALLOW_ORIGIN` is set, it must allow the origin too, except under `slimfaas up`.
       - name: SlimFaas/OwnHosts
         type: list of host names
         unset: "`EDGE_OWN_HOSTS` in the environment of `slimfaas up`, and otherwise none"
@@ -593,8 +604,8 @@ sections:
         example: pause
         platforms: Docker
         description: >-
-          How an idle container sleeps. A paused container keeps its memory, but wakes much faster than a stopped
-          one. While it is paused, `docker compose up` fails until you run `docker compose unpause`.
+          How an idle container sleeps. With `pause`, it is frozen as by `docker pause`. It then keeps its memory, but wakes much
+          faster than a stopped one. While it is frozen, `docker compose up` fails until you run `docker compose unpause`.
       - name: SlimFaas/StopTimeoutSeconds
         type: duration
         unset: the container's stop timeout, and otherwise 10 seconds

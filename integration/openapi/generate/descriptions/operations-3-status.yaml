@@ -101,7 +101,7 @@ sections:
   - route: PUT /scale/{function}
     id: scaleFunction
     summary: Scale a function
-    text: Sets the number of replicas for a limited time, after which automatic scaling resumes.
+    text: Sets the number of replicas for `ForSeconds`, which is 60 seconds by default, after which automatic scaling resumes.
     parameters: [scaleUntil]
     body: {text: The number of replicas and the duration., json: ScaleRequest}
     responses:

@@ -52,7 +52,7 @@ problems:
     action: Check the caller's connection and retry. Send the body without long pauses.
   broken-function:
     statuses: [503]
-    meaning: The function's configuration is invalid, or its container lacks a path that it mounts, or is on no network that SlimFaas can reach.
+    meaning: The function's configuration is invalid, or its container [lacks a path that it mounts](diagnostics.md#a-mounted-path-is-missing), or is on no network that SlimFaas can reach.
     action: Run `slimfaas explain FUNCTION`, which names each problem, and correct them.
   caller-limit:
     statuses: [429]
@@ -98,8 +98,8 @@ problems:
     action: Correct the field that `detail` names.
   key-not-for-this:
     statuses: [403]
-    meaning: The API key is valid, but the function accepts only the keys of other holders.
-    action: Use another key, or add this key's holder to the function's `SlimFaas/RequireKey`.
+    meaning: The API key is valid, but the function accepts only keys with other names.
+    action: Use another key, or add this key's name to the function's `SlimFaas/RequireKey`.
   key-required:
     statuses: [401, 403]
     meaning: >-
@@ -139,7 +139,8 @@ problems:
     meaning: No replica became ready in time, the function keeps crashing at startup, or its container or that of a dependency was stopped or removed with Docker. The request was not delivered.
     action: >-
       Run `slimfaas explain FUNCTION` and `slimfaas logs FUNCTION`. If the function just starts slowly, raise
-      `DefaultSync.HttpTimeout` in `SlimFaas/Configuration`, or retry after `Retry-After`.
+      `DefaultSync.HttpTimeout` in `SlimFaas/Configuration`, or retry after `Retry-After`. That header estimates the
+      remaining start time from earlier cold starts. It is 5 seconds if there is no estimate, and at most 60.
   no-result:
     statuses: [404]
     meaning: >-
@@ -241,8 +242,11 @@ problems:
   unknown-caller:
     statuses: [503]
     meaning: >-
-      The request has a short name, and may come from a [new pod](../guides/kubernetes-applications.md#new-pods) whose
+      The request has a short name, and may come from a [new pod](../guides/kubernetes-namespaces.md#new-pods) whose
       address Kubernetes has not reported yet. Nothing was done, because the name could reach the wrong environment.
+      This happens only to an unknown address that could be a pod's. A running pod of a watched namespace, its node, a
+      request with `X-Forwarded-For`, and a caller that has used this edge before the new pod was scheduled are served,
+      after up to 5 seconds. An edge forgets its earlier callers when it restarts.
     action: Retry, or write the full name, such as `api.production` or `paid@production`.
   unreachable:
     statuses: [503]

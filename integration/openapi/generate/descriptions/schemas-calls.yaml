@@ -360,7 +360,7 @@ schemas:
     text: A function name that workers have registered.
     fields:
       Name: The function's name.
-      Holder: Whose quota the name counts against, such as the holder of an API key.
+      Holder: Whose quota the name counts against, such as a named API key.
       Workers: The number of connected workers.
       HasCalls: Whether unfinished calls or dead letters are stored under the name.
   DeleteNamesResult:

@@ -409,7 +409,7 @@ schemas:
       Private: True if only internal callers may call these paths.
   ScaleRequest:
     go: edge/internal/httpapi/operatorapi.scaleRequest
-    text: A replica count for a limited time.
+    text: A replica count, and how long it applies.
     required: [Replicas]
     fields:
       Replicas: The number of replicas, between the function's minimum and maximum.
