@@ -37,7 +37,7 @@ protobuf: bin/tools/buf bin/tools/protoc-gen-go bin/tools/protoc-gen-connect-go
 docs: docs-api ## generate the reference pages from the code
 	@{ cat integration/docs/configuration.header.txt; \
 	  for p in edge queue scaler; do printf '\n## %s\n\n' $$p; bin/$$p config-doc; done; \
-	  printf '\n## slimfaas, all in one container\n\nThe all-in-one image also reads all the settings above.\n\n'; \
+	  printf '\n## slimfaas, all in one container\n\nThe single container also reads all the settings above.\n\n'; \
 	  bin/allinone config-doc; } | (cd integration && go run ./docs settings) > docs/configuration.md
 	@go run ./deploy/internal/refdoc
 	@UPDATE=1 go test -count=1 -run TestManualShowsThePolicy ./edge/internal/access

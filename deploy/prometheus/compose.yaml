@@ -1,4 +1,4 @@
-# Prometheus configuration for docker-compose.yaml and the all-in-one container. See docs/operations/monitoring.md.
+# Prometheus configuration for docker-compose.yaml and the single container. See docs/operations/monitoring.md.
 # Only one of the two jobs can resolve its names. Prometheus logs a harmless warning about the other.
 global: {scrape_interval: 15s, evaluation_interval: 15s}
 rule_files: [slimfaas-rules.yaml]

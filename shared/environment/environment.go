@@ -191,7 +191,7 @@ func (k Kind) Forms(name string, namespaces []string) string {
 // ExplainAmbiguous returns the detail of the 409 for an ambiguous name. noun is "job" or the like.
 func (k Kind) ExplainAmbiguous(noun, name string, namespaces []string) string {
 	return "The " + noun + " name " + name + " is ambiguous. Add the namespace: " + k.Forms(name, namespaces) +
-		". Or set SCALER_DEFAULT_NAMESPACE to the one that callers of no environment mean."
+		". Or set SCALER_DEFAULT_NAMESPACE to the one that unassigned callers, such as webhooks, mean."
 }
 
 // maxNamespaceLength is the limit of Kubernetes.

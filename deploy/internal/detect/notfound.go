@@ -55,11 +55,11 @@ func (pr project) notFoundError() error {
 	if i := slices.IndexFunc(composeFiles, pr.hasFile); i >= 0 {
 		advice = append(advice,
 			"`slimfaas up` does not read "+composeFiles[i]+". To scale its services to zero, see "+
-				"https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md")
+				"https://github.com/slimfaas/slimfaas/blob/main/docs/getting-started/compose.md")
 	} else if pr.hasFile("Dockerfile") || pr.hasFile("Containerfile") {
 		advice = append(advice, "`slimfaas up` does not build images. Build yours and run "+
 			"`slimfaas up -- docker run --rm -p 127.0.0.1:{port}:8080 IMAGE` with the container's port, "+
-			"or see https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md")
+			"or see https://github.com/slimfaas/slimfaas/blob/main/docs/operations/docker.md")
 	}
 	pythonFiles := []string{"app.py", "main.py"}
 	if i := slices.IndexFunc(pythonFiles, pr.hasFile); i >= 0 && len(advice) == 0 {

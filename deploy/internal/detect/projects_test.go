@@ -327,7 +327,7 @@ func TestUndetectedProjectsGetAdvice(t *testing.T) {
 		"Dockerfile": {files{"Dockerfile": ""}, "docker run"},
 		"compose file": {files{"Dockerfile": "", "compose.yaml": ""},
 			"compose.yaml. To scale its services to zero, see " +
-				"https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md"},
+				"https://github.com/slimfaas/slimfaas/blob/main/docs/getting-started/compose.md"},
 		"npm workspaces": {packages.with("package.json", `{"workspaces":["./apps/*"]}`), "of a package: apps/web"},
 		"Yarn workspaces": {packages.with("package.json", `{"workspaces":{"packages":["apps/*"]}}`),
 			"of a package: apps/web"},

@@ -23,7 +23,7 @@ var (
 		"args arguments":                                                "put the arguments into command",
 		"labels":                                                        "use annotations",
 		"image build volumes container": "a manifest runs commands on this machine; " +
-			"for containers, see https://github.com/slimfaas/slimfaas/blob/main/docs/guides/docker.md",
+			"for containers, see https://github.com/slimfaas/slimfaas/blob/main/docs/getting-started/compose.md",
 		"stopgraceperiod graceperiod terminationgraceperiodseconds " +
 			"killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
 	}

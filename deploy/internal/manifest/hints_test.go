@@ -16,7 +16,7 @@ func TestKeysFromOtherToolsGetAHint(t *testing.T) {
 		{"functions", "dependsOn", "SlimFaas/DependsOn"},
 		{"functions", "depends_on", "SlimFaas/DependsOn"},
 		{"functions", "idle-timeout", "SlimFaas/IdleTimeout"},
-		{"functions", "image", "docs/guides/docker.md"},
+		{"functions", "image", "docs/getting-started/compose.md"},
 		{"functions", "SlimFaas/ReplicasMin", "under annotations"},
 		{"jobs", "cron", "SlimFaas/Schedules"},
 		{"jobs", "stop_grace_period", "shutdown: {timeoutSeconds"},

@@ -35,7 +35,7 @@ type Options struct {
 	AcceptClients bool
 
 	// DockerDriverDir is the directory with the socket of `scaler docker-driver`. Setting it selects the mode
-	// of the all-in-one container: functions are containers, callers are on other machines, the ports are
+	// of the single container: functions are containers, callers are on other machines, the ports are
 	// fixed, and the components' output goes to Output.
 	DockerDriverDir string
 	Output          io.Writer

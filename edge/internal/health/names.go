@@ -38,7 +38,7 @@ func describeAmbiguousShortNames(names []*wire.NameInNamespaces) (notes []Issue)
 		notes = append(notes, Issue{
 			Kind:     NameAmbiguous,
 			Severity: Note,
-			Text:     fmt.Sprintf("Callers that belong to no environment get 409 for the %s %q.", n.GetNoun(), n.GetName()),
+			Text:     fmt.Sprintf("Unassigned callers, such as webhooks, get 409 for the %s %q.", n.GetNoun(), n.GetName()),
 			Reason:   "Several namespaces have it, and none of them is the default namespace.",
 			Remedy: fmt.Sprintf("Set SCALER_DEFAULT_NAMESPACE (the chart's defaultNamespace), or have them write %s.",
 				kind.Forms(n.GetName(), n.GetNamespaces())),

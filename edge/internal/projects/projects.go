@@ -154,7 +154,7 @@ func (s *Set) load(ctx context.Context, server *httpserver.Server) reloadResult 
 		if p := s.ports[number]; p != nil {
 			p.names.Store(&names)
 		} else if err := s.openPort(ctx, server, number, &names); err != nil {
-			s.opts.Log.Error("project port not opened", "folder", names.Folder, "err", err)
+			s.opts.Log.Error("project port not opened", "directory", names.Folder, "err", err)
 			portErrors[number] = err.Error()
 		}
 	}

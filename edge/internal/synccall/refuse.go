@@ -106,7 +106,7 @@ func (h *Handler) writeNoReplicaError(
 		p.Advice = f.Diagnosis(&info.Caller)
 		if holder := f.GroupHolderFor(info.Caller.May(access.SeeFailures)); holder != "" {
 			p.Advice += " It is waiting for its turn in an exclusive group, which " + holder + " holds. If work " +
-				"that keeps the holder running waits for this call, a longer timeout does not help; make an async call instead."
+				"that keeps that member running waits for this call, a longer timeout does not help; make an async call instead."
 		}
 		if unready := f.PendingDependencies(); len(unready) > 0 && info.Caller.May(access.SeeFailures) {
 			p.Detail += " It depends on " + strings.Join(unready, ", ") + " (not ready yet)."

@@ -45,7 +45,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		return
 	}
-	s.opts.Log.Debug("join rejected or ended", "folder", request.Folder, "err", err)
+	s.opts.Log.Debug("join rejected or ended", "directory", request.Folder, "err", err)
 	errorMessage := wire.LocalJoined{Type: wire.LocalJoinEventError, Error: err.Error()}
 	if stream.hasWritten {
 		stream.send(errorMessage)

@@ -7,12 +7,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
-// containerDrainTimeout is the time that requests and async deliveries share when the all-in-one container stops,
+// containerDrainTimeout is the time that requests and async deliveries share when the single container stops,
 // unless EDGE_DRAIN is set. Docker kills a container after ten seconds, and by then the scalers must have exited and
 // the containers that were cloned as extra replicas must be removed.
 const containerDrainTimeout = 6 * time.Second
 
-// containerPorts returns the ports of the all-in-one container, which runs one edge, one queue node and one scaler
+// containerPorts returns the ports of the single container, which runs one edge, one queue node and one scaler
 // (which decides how many replicas run). Each program keeps the ports that it has in a container of its own
 // (docs/operations/docker.md), except that the admin ports are consecutive.
 //

@@ -45,7 +45,7 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 	}
 	defer m.portTable.closeUnusedProjectPorts()
 	defer m.clients.releaseNames(session, func(nameEntry) bool { return true })
-	m.opts.Log.Info("client attached", "folder", request.Folder)
+	m.opts.Log.Info("client attached", "directory", request.Folder)
 	hasNewGuessedName := !request.ExactNames && len(session.newNames) > 0
 	adoptionNotes = append(adoptionNotes, m.claims.adviseAdoption(ctx, joined, declared, hasNewGuessedName)...)
 	removedLogs := m.claims.removeInheritedLogs(session)
@@ -104,7 +104,7 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 		}
 		projectParts = m.endReloads(sessionID)
 	}
-	m.opts.Log.Info("client detached", "folder", request.Folder)
+	m.opts.Log.Info("client detached", "directory", request.Folder)
 	if m.clients.removeClient(session) && m.lifetimeCtx.Err() == nil {
 		m.opts.Stopper.StopProject(projectParts, joined.processes)
 	}

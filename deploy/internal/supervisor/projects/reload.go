@@ -178,7 +178,7 @@ func (m *Manager) DescribeUnappliedEdit(function string) string {
 func (m *Manager) releaseRemovedNames(ctx context.Context, p *project) {
 	m.clients.releaseNames(p.session, func(entry nameEntry) bool { return !p.uses(entry) })
 	if err := m.portTable.publishNames(ctx, p, p.functions); err != nil {
-		m.opts.Log.Warn("removed names are still translated", "folder", p.request.Folder, "err", err)
+		m.opts.Log.Warn("removed names are still translated", "directory", p.request.Folder, "err", err)
 	}
 }
 
