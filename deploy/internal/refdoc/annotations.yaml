@@ -255,7 +255,7 @@ sections:
           Kubernetes, Docker or the local supervisor reports the replica ready.
 
   - title: Timeouts, retries and limits
-    intro: See [Sync calls](../guides/sync-calls.md) and [Async calls](../guides/async-calls.md).
+    intro: See [Sync calls](../guides/sync-calls.md), [gRPC and HTTP/2](../guides/grpc.md) and [Async calls](../guides/async-calls.md).
     entries:
       - name: SlimFaas/Configuration
         type: JSON
@@ -596,7 +596,7 @@ sections:
           deletes its volumes whenever it goes to sleep. Without this annotation, SlimFaas never scales such a StatefulSet down.
 
   - title: Docker
-    intro: See [Docker Compose](../guides/docker.md).
+    intro: See [Docker](../guides/docker.md) and [Run SlimFaas on Docker](../operations/docker.md).
     entries:
       - name: SlimFaas/SleepMode
         values: [stop, pause]
