@@ -102,14 +102,16 @@ func Bin() string {
 	if dir := os.Getenv("SLIMFAAS_BIN"); dir != "" {
 		return dir
 	}
-	dir, err := filepath.Abs("../bin")
+	dir, err := os.Getwd()
 	if err != nil {
 		panic(err)
 	}
-	if _, err := os.Stat(dir); err != nil { // the test is in a subdirectory of integration
-		dir = filepath.Join(dir, "../../bin")
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.work")); err == nil {
+			return filepath.Join(dir, "bin")
+		}
 	}
-	return dir
+	panic("the test runs outside the repository, so set SLIMFAAS_BIN")
 }
 
 // Start writes the manifest, runs bin/local and waits until the stack is ready. When the test ends, the stack
