@@ -2,6 +2,7 @@ package wake_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,4 +39,32 @@ func TestProblemEndsPendingRequestsOnceNoReplicaIsWanted(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A local program that calls a stopping function would otherwise be held, and killed before it has saved its state.
+func TestPendingRequestsEndWhenTheFunctionBecomesUnreachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const reason = "its project is stopping"
+		fx := newFixture(t)
+		result := make(chan error)
+		go func() {
+			_, _, err := fx.waker.Acquire(t.Context(), fx.fn, quota.Caller{}, time.Minute)
+			result <- err
+		}()
+		synctest.Wait()
+		startedAt := time.Now()
+		fx.functions.Apply(&wire.FunctionRecord{
+			Name:              "fib",
+			Version:           &wire.Version{Epoch: 1, Seq: fx.recordSeq + 1},
+			DesiredReplicas:   1,
+			UnreachableReason: reason,
+		}, &function.Specification{})
+		err := <-result
+		if !errors.Is(err, replica.ErrUnreachable) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("Acquire = %v, want %v with the reason %q", err, replica.ErrUnreachable, reason)
+		}
+		if waited := time.Since(startedAt); waited > 0 {
+			t.Errorf("the request waited %v after the reason was known, want 0", waited)
+		}
+	})
 }

@@ -192,6 +192,9 @@ func (wq *waitQueue) grantLeases() {
 		grantedCount++
 	}
 	wq.waiters = slices.Delete(wq.waiters, 0, grantedCount)
+	if err := checkReachable(wq.function); err != nil {
+		wq.failWaiters(err, func(*waiter) bool { return true })
+	}
 	record := wq.function.Record()
 	// The wake itself may have found the problem.
 	isGivenUp := len(record.GetProblems()) > 0 && record.GetDesiredReplicas() == 0

@@ -10,7 +10,6 @@ package wake
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -190,8 +189,8 @@ func (w *Waker) acquire(
 	if f.PausedBy() != "" && !request.mayPassPause(f) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
-	if reason := f.Record().GetUnreachableReason(); reason != "" {
-		return nil, replica.WaitTimes{}, fmt.Errorf("%w: %s", replica.ErrUnreachable, reason)
+	if err := checkReachable(f); err != nil {
+		return nil, replica.WaitTimes{}, err
 	}
 	configErrors := f.Record().GetProblems()
 	if len(configErrors) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
