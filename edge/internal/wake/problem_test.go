@@ -13,28 +13,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// applyWhilePending publishes a record while a request is pending. It returns how long the request went on waiting,
+// and its error.
+func applyWhilePending(t *testing.T, record *wire.FunctionRecord) (time.Duration, error) {
+	t.Helper()
+	fx := newFixture(t)
+	result := make(chan error)
+	go func() {
+		_, _, err := fx.waker.Acquire(t.Context(), fx.fn, quota.Caller{}, time.Minute)
+		result <- err
+	}()
+	synctest.Wait()
+	appliedAt := time.Now()
+	record.Name = "fib"
+	record.Version = &wire.Version{Epoch: 1, Seq: fx.recordSeq + 1}
+	fx.functions.Apply(record, &function.Specification{})
+	err := <-result
+	return time.Since(appliedAt), err
+}
+
 // While a replica is wanted, the problem may be a step of a deployment, and requests keep waiting.
 func TestProblemEndsPendingRequestsOnceNoReplicaIsWanted(t *testing.T) {
 	for wanted, wantErr := range map[int32]error{0: replica.ErrInvalidConfig, 1: replica.ErrWaitTimeout} {
 		synctest.Test(t, func(t *testing.T) {
-			fx := newFixture(t)
-			result := make(chan error)
-			go func() {
-				_, _, err := fx.waker.Acquire(t.Context(), fx.fn, quota.Caller{}, time.Minute)
-				result <- err
-			}()
-			synctest.Wait()
-			startedAt := time.Now()
-			fx.functions.Apply(&wire.FunctionRecord{
-				Name:            "fib",
-				Version:         &wire.Version{Epoch: 1, Seq: fx.recordSeq + 1},
+			waited, err := applyWhilePending(t, &wire.FunctionRecord{
 				DesiredReplicas: wanted,
 				Problems:        []string{"its project directory no longer exists"},
-			}, &function.Specification{})
-			if err := <-result; !errors.Is(err, wantErr) {
+			})
+			if !errors.Is(err, wantErr) {
 				t.Errorf("with %d wanted, Acquire = %v, want %v", wanted, err, wantErr)
 			}
-			if waited := time.Since(startedAt); wanted == 0 && waited > 0 {
+			if wanted == 0 && waited > 0 {
 				t.Errorf("the request waited %v after the problem was known, want 0", waited)
 			}
 		})
@@ -45,25 +54,14 @@ func TestProblemEndsPendingRequestsOnceNoReplicaIsWanted(t *testing.T) {
 func TestPendingRequestsEndWhenTheFunctionBecomesUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const reason = "its project is stopping"
-		fx := newFixture(t)
-		result := make(chan error)
-		go func() {
-			_, _, err := fx.waker.Acquire(t.Context(), fx.fn, quota.Caller{}, time.Minute)
-			result <- err
-		}()
-		synctest.Wait()
-		startedAt := time.Now()
-		fx.functions.Apply(&wire.FunctionRecord{
-			Name:              "fib",
-			Version:           &wire.Version{Epoch: 1, Seq: fx.recordSeq + 1},
+		waited, err := applyWhilePending(t, &wire.FunctionRecord{
 			DesiredReplicas:   1,
 			UnreachableReason: reason,
-		}, &function.Specification{})
-		err := <-result
+		})
 		if !errors.Is(err, replica.ErrUnreachable) || !strings.Contains(err.Error(), reason) {
 			t.Errorf("Acquire = %v, want %v with the reason %q", err, replica.ErrUnreachable, reason)
 		}
-		if waited := time.Since(startedAt); waited > 0 {
+		if waited > 0 {
 			t.Errorf("the request waited %v after the reason was known, want 0", waited)
 		}
 	})
