@@ -2,7 +2,6 @@ package wake_test
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,18 +50,27 @@ func TestProblemEndsPendingRequestsOnceNoReplicaIsWanted(t *testing.T) {
 }
 
 // A local program that calls a stopping function would otherwise be held, and killed before it has saved its state.
-func TestPendingRequestsEndWhenTheFunctionBecomesUnreachable(t *testing.T) {
+func TestPendingRequestsEndWhenTheFunctionLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const reason = "its project is stopping"
 		waited, err := applyWhilePending(t, &wire.FunctionRecord{
 			DesiredReplicas:   1,
-			UnreachableReason: reason,
+			UnreachableReason: "its project is stopping",
+			IsLeaving:         true,
 		})
-		if !errors.Is(err, replica.ErrUnreachable) || !strings.Contains(err.Error(), reason) {
-			t.Errorf("Acquire = %v, want %v with the reason %q", err, replica.ErrUnreachable, reason)
+		if !errors.Is(err, replica.ErrUnreachable) || waited > 0 {
+			t.Errorf("Acquire = %v after %v, want %v at once", err, waited, replica.ErrUnreachable)
 		}
-		if waited > 0 {
-			t.Errorf("the request waited %v after the reason was known, want 0", waited)
+	})
+}
+
+func TestPendingRequestsWaitForAContainerThatIsReconnected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, err := applyWhilePending(t, &wire.FunctionRecord{
+			DesiredReplicas:   1,
+			UnreachableReason: "it shares no network with SlimFaas",
+		})
+		if !errors.Is(err, replica.ErrWaitTimeout) {
+			t.Errorf("Acquire = %v, want %v", err, replica.ErrWaitTimeout)
 		}
 	})
 }

@@ -2,7 +2,6 @@ package wake
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
@@ -11,14 +10,6 @@ import (
 )
 
 const reportedReadyPollInterval = 50 * time.Millisecond
-
-// checkReachable returns replica.ErrUnreachable with the reason if no replica of f can ever be called.
-func checkReachable(f *replica.Function) error {
-	if reason := f.Record().GetUnreachableReason(); reason != "" {
-		return fmt.Errorf("%w: %s", replica.ErrUnreachable, reason)
-	}
-	return nil
-}
 
 // AwaitReportedReady wakes a function whose replicas cannot be leased, and waits until the orchestrator reports one as
 // ready. Its errors are those of Acquire.

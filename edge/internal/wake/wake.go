@@ -10,6 +10,7 @@ package wake
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -189,8 +190,8 @@ func (w *Waker) acquire(
 	if f.PausedBy() != "" && !request.mayPassPause(f) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
 	}
-	if err := checkReachable(f); err != nil {
-		return nil, replica.WaitTimes{}, err
+	if reason := f.Record().GetUnreachableReason(); reason != "" {
+		return nil, replica.WaitTimes{}, fmt.Errorf("%w: %s", replica.ErrUnreachable, reason)
 	}
 	configErrors := f.Record().GetProblems()
 	if len(configErrors) > 0 && !slices.ContainsFunc(f.Replicas(), isStartingOrReady) {
