@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -66,46 +65,6 @@ jobs:
 				t.Errorf("events = %q, want the job to stop before the function that it may need", got)
 			}
 		})
-	}
-}
-
-// callingClient calls the function shop when it is asked to stop, logs that it has sent the request, and then saves.
-const callingClient = `trap 'trap "" TERM
-  curl -sv --noproxy "*" "$SLIMFAAS_URL/function/shop/" 2>&1 | while read -r line; do
-    case $line in "> GET"*) echo "call sent" >>events.log; esac
-  done
-  echo saved >>events.log; exit' TERM
-echo started >>events.log
-while :; do sleep 0.1; done
-`
-
-// While the scaler is suspended, the edge does not learn that the function is leaving, and holds the call.
-func TestHeldCallOfAStoppingProcessIsRefused(t *testing.T) {
-	harness.LimitedParallel(t)
-	requirePrograms(t, "curl")
-	m := Machine{Command: localCommands(t)}
-	m.Up(t, writeApp(t, "blog", map[string]string{"index.html": "ok"}))
-	up := m.Up(t, writeApp(t, "shop", map[string]string{"client.sh": callingClient, "slimfaas.local.yaml": fmt.Sprintf(`
-functions:
-  shop: {command: slimfaas files .}
-  store: {command: slimfaas files ., annotations: {SlimFaas/Port: "%d"}}
-processes:
-  consumer: {command: [sh, client.sh], shutdown: {timeoutSeconds: 20}}
-`, unusedPort(t))}))
-	up.awaitEvent("started", 1)
-	scaler := up.scalerPID()
-	harness.Must(t, syscall.Kill(scaler, syscall.SIGSTOP))
-	var resumed sync.WaitGroup
-	defer resumed.Wait()
-	resumed.Go(func() {
-		waitUntil(waitTimeout, func() bool { return strings.Contains(readEventLog(up.dir), "call sent") })
-		if err := syscall.Kill(scaler, syscall.SIGCONT); err != nil {
-			t.Errorf("resuming the scaler: %v", err)
-		}
-	})
-	up.runCLI("down")
-	if got, want := readEventLog(up.dir), "started\ncall sent\nsaved\n"; got != want {
-		t.Errorf("events = %q, want %q", got, want)
 	}
 }
 

@@ -6910,8 +6910,6 @@ type FunctionRecord struct {
 	Obstacles []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
 	// unreachable_reason says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	UnreachableReason string `protobuf:"bytes,120,opt,name=unreachable_reason,json=unreachableReason,proto3" json:"unreachable_reason,omitempty"`
-	// is_leaving is set if that reason is final, because the function is about to be removed.
-	IsLeaving bool `protobuf:"varint,123,opt,name=is_leaving,json=isLeaving,proto3" json:"is_leaving,omitempty"`
 	// missing_path is a bind source without which the function is not started. It is among its problems too, but any
 	// caller may see it.
 	MissingPath string `protobuf:"bytes,122,opt,name=missing_path,json=missingPath,proto3" json:"missing_path,omitempty"`
@@ -7116,13 +7114,6 @@ func (x *FunctionRecord) GetUnreachableReason() string {
 		return x.UnreachableReason
 	}
 	return ""
-}
-
-func (x *FunctionRecord) GetIsLeaving() bool {
-	if x != nil {
-		return x.IsLeaving
-	}
-	return false
 }
 
 func (x *FunctionRecord) GetMissingPath() string {
@@ -12358,7 +12349,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\"1\n" +
 	"\aVersion\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xd2\x0f\n" +
+	"\x03seq\x18\x02 \x01(\x04R\x03seq\"\xb3\x0f\n" +
 	"\x0eFunctionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\aversion\x18\x02 \x01(\v2\x14.slimfaas.v1.VersionR\aversion\x12\x18\n" +
@@ -12373,9 +12364,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x01(\tR\x06reason\x126\n" +
 	"\x17trusts_other_namespaces\x18\v \x01(\bR\x15trustsOtherNamespaces\x12\x1c\n" +
 	"\tobstacles\x18\f \x03(\tR\tobstacles\x12-\n" +
-	"\x12unreachable_reason\x18x \x01(\tR\x11unreachableReason\x12\x1d\n" +
-	"\n" +
-	"is_leaving\x18{ \x01(\bR\tisLeaving\x12!\n" +
+	"\x12unreachable_reason\x18x \x01(\tR\x11unreachableReason\x12!\n" +
 	"\fmissing_path\x18z \x01(\tR\vmissingPath\x12C\n" +
 	"\x0fambiguous_names\x18y \x03(\v2\x1a.slimfaas.v1.AmbiguousNameR\x0eambiguousNames\x12\x18\n" +
 	"\aawaited\x18\r \x03(\tR\aawaited\x12\x12\n" +

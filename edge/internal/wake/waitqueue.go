@@ -193,9 +193,6 @@ func (wq *waitQueue) grantLeases() {
 	}
 	wq.waiters = slices.Delete(wq.waiters, 0, grantedCount)
 	record := wq.function.Record()
-	if record.GetIsLeaving() { // any other unreachable function may be a container that is being reconnected
-		wq.failWaiters(replica.ErrUnreachable, func(*waiter) bool { return true })
-	}
 	// The wake itself may have found the problem.
 	isGivenUp := len(record.GetProblems()) > 0 && record.GetDesiredReplicas() == 0
 	if isGivenUp && !slices.ContainsFunc(wq.function.Replicas(), isStartingOrReady) {

@@ -42,7 +42,6 @@ func BuildRecord(
 		IgnoredHosts:          f.IgnoredHosts,
 		InPreview:             f.IsInPreview(),
 		UnreachableReason:     f.WhyUnreachable(),
-		IsLeaving:             f.IsLeaving,
 		MissingPath:           f.MissingPath,
 		NamespacePods:         BuildIdentity(f.NamespacePods),
 		AssignsPorts:          true,

@@ -375,7 +375,6 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 	}
 	if w.refusesCalls && len(w.activeReplicas()) == 0 {
 		out.UnreachableReason = "its project is stopping"
-		out.IsLeaving = true
 	}
 	for _, r := range w.sortedReplicas() {
 		if r.includeInStatus {
