@@ -130,7 +130,7 @@ timing: build $(BASE_BIN) ## test latency and memory limits without the race det
 	  go test -p 1 -count=1 -timeout 20m -tags timing \
 	  -run '$(if $(BASE),^TestTimingAgainstBase$$,^TestTiming)' -v $(if $(BASE),./bench/timing,./...) | $(results)
 # A rolling upgrade from this commit must work. CHANGELOG.md names it too.
-LAST_RELEASE := b51776335
+LAST_RELEASE := c4f6cd258
 # Queue nodes of this commit must be refused.
 TOO_OLD_RELEASE := 1c472de12
 too_old_queue := bin/base/queue-$(TOO_OLD_RELEASE)
