@@ -5118,6 +5118,7 @@ type ProcessStatus struct {
 	StateHashes        map[uint64]uint64      `protobuf:"bytes,85,rep,name=state_hashes,json=stateHashes,proto3" json:"state_hashes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // queue nodes only: of their recent states, by log index
 	OtherHistories     []string               `protobuf:"bytes,11,rep,name=other_histories,json=otherHistories,proto3" json:"other_histories,omitempty"`                                                                     // queue nodes only: the members whose logs conflict with its own
 	Notes              []*StatusNote          `protobuf:"bytes,89,rep,name=notes,proto3" json:"notes,omitempty"`                                                                                                             // only the leading scaler
+	HangingSubscribers []*HangingSubscriber   `protobuf:"bytes,12,rep,name=hanging_subscribers,json=hangingSubscribers,proto3" json:"hanging_subscribers,omitempty"`                                                         // edges only
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -5257,6 +5258,74 @@ func (x *ProcessStatus) GetNotes() []*StatusNote {
 	return nil
 }
 
+func (x *ProcessStatus) GetHangingSubscribers() []*HangingSubscriber {
+	if x != nil {
+		return x.HangingSubscribers
+	}
+	return nil
+}
+
+// HangingSubscriber is a function to which an edge has had deliveries of events open for 10 s.
+type HangingSubscriber struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	Deliveries    uint32                 `protobuf:"varint,2,opt,name=deliveries,proto3" json:"deliveries,omitempty"`
+	RefusesEvents bool                   `protobuf:"varint,3,opt,name=refuses_events,json=refusesEvents,proto3" json:"refuses_events,omitempty"` // the edge has refused an event in the last minute, because too many were open
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HangingSubscriber) Reset() {
+	*x = HangingSubscriber{}
+	mi := &file_slimfaas_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HangingSubscriber) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HangingSubscriber) ProtoMessage() {}
+
+func (x *HangingSubscriber) ProtoReflect() protoreflect.Message {
+	mi := &file_slimfaas_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HangingSubscriber.ProtoReflect.Descriptor instead.
+func (*HangingSubscriber) Descriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *HangingSubscriber) GetFunction() string {
+	if x != nil {
+		return x.Function
+	}
+	return ""
+}
+
+func (x *HangingSubscriber) GetDeliveries() uint32 {
+	if x != nil {
+		return x.Deliveries
+	}
+	return 0
+}
+
+func (x *HangingSubscriber) GetRefusesEvents() bool {
+	if x != nil {
+		return x.RefusesEvents
+	}
+	return false
+}
+
 // StatusNote is a fact about a function or job that `slimfaas doctor` mentions without failing.
 type StatusNote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5270,7 +5339,7 @@ type StatusNote struct {
 
 func (x *StatusNote) Reset() {
 	*x = StatusNote{}
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5282,7 +5351,7 @@ func (x *StatusNote) String() string {
 func (*StatusNote) ProtoMessage() {}
 
 func (x *StatusNote) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[57]
+	mi := &file_slimfaas_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5295,7 +5364,7 @@ func (x *StatusNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusNote.ProtoReflect.Descriptor instead.
 func (*StatusNote) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{57}
+	return file_slimfaas_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *StatusNote) GetKind() NoteKind {
@@ -5337,7 +5406,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5349,7 +5418,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[58]
+	mi := &file_slimfaas_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5362,7 +5431,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{58}
+	return file_slimfaas_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CertificateStatus) GetUse() string {
@@ -5399,7 +5468,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5411,7 +5480,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[59]
+	mi := &file_slimfaas_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5424,7 +5493,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{59}
+	return file_slimfaas_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DiskStatus) GetUsedPercent() float64 {
@@ -5472,13 +5541,15 @@ type AccessSettings struct {
 	OtherAddressRefusals []*Refusal `protobuf:"bytes,12,rep,name=other_address_refusals,json=otherAddressRefusals,proto3" json:"other_address_refusals,omitempty"`
 	// serves_only_function_hosts is set if no public host name leads to the routes of SlimFaas itself.
 	ServesOnlyFunctionHosts bool `protobuf:"varint,13,opt,name=serves_only_function_hosts,json=servesOnlyFunctionHosts,proto3" json:"serves_only_function_hosts,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// publisher_refusals are events and stream messages that SlimFaas/RequireKey or SlimFaas/Host kept from a subscriber.
+	PublisherRefusals []*Refusal `protobuf:"bytes,14,rep,name=publisher_refusals,json=publisherRefusals,proto3" json:"publisher_refusals,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AccessSettings) Reset() {
 	*x = AccessSettings{}
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5561,7 @@ func (x *AccessSettings) String() string {
 func (*AccessSettings) ProtoMessage() {}
 
 func (x *AccessSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[60]
+	mi := &file_slimfaas_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5574,7 @@ func (x *AccessSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessSettings.ProtoReflect.Descriptor instead.
 func (*AccessSettings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{60}
+	return file_slimfaas_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AccessSettings) GetLoopbackOnly() bool {
@@ -5583,19 +5654,28 @@ func (x *AccessSettings) GetServesOnlyFunctionHosts() bool {
 	return false
 }
 
+func (x *AccessSettings) GetPublisherRefusals() []*Refusal {
+	if x != nil {
+		return x.PublisherRefusals
+	}
+	return nil
+}
+
 // Refusal is the last call that a function has refused for one reason.
 type Refusal struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Function      string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
-	Caller        string                 `protobuf:"bytes,2,opt,name=caller,proto3" json:"caller,omitempty"`                           // the name of a function or job, or else an IP address
-	OwnAddress    string                 `protobuf:"bytes,3,opt,name=own_address,json=ownAddress,proto3" json:"own_address,omitempty"` // where the function would have served the caller, if anywhere
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Function string                 `protobuf:"bytes,1,opt,name=function,proto3" json:"function,omitempty"`
+	// caller is the name of a function or job, or else an IP address. For a publisher, it is the name of its key, if any.
+	Caller        string `protobuf:"bytes,2,opt,name=caller,proto3" json:"caller,omitempty"`
+	OwnAddress    string `protobuf:"bytes,3,opt,name=own_address,json=ownAddress,proto3" json:"own_address,omitempty"` // where the function would have served the caller, if anywhere
+	Subscription  string `protobuf:"bytes,4,opt,name=subscription,proto3" json:"subscription,omitempty"`               // the name of a refused publisher's event or stream
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Refusal) Reset() {
 	*x = Refusal{}
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5607,7 +5687,7 @@ func (x *Refusal) String() string {
 func (*Refusal) ProtoMessage() {}
 
 func (x *Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[61]
+	mi := &file_slimfaas_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5620,7 +5700,7 @@ func (x *Refusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusal.ProtoReflect.Descriptor instead.
 func (*Refusal) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{61}
+	return file_slimfaas_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Refusal) GetFunction() string {
@@ -5644,6 +5724,13 @@ func (x *Refusal) GetOwnAddress() string {
 	return ""
 }
 
+func (x *Refusal) GetSubscription() string {
+	if x != nil {
+		return x.Subscription
+	}
+	return ""
+}
+
 // ProxyName is a DNS name in EDGE_TRUSTED_PROXIES, as one edge resolves it.
 type ProxyName struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -5657,7 +5744,7 @@ type ProxyName struct {
 
 func (x *ProxyName) Reset() {
 	*x = ProxyName{}
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5669,7 +5756,7 @@ func (x *ProxyName) String() string {
 func (*ProxyName) ProtoMessage() {}
 
 func (x *ProxyName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[62]
+	mi := &file_slimfaas_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5682,7 +5769,7 @@ func (x *ProxyName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProxyName.ProtoReflect.Descriptor instead.
 func (*ProxyName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{62}
+	return file_slimfaas_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ProxyName) GetName() string {
@@ -5727,7 +5814,7 @@ type AmbiguousName struct {
 
 func (x *AmbiguousName) Reset() {
 	*x = AmbiguousName{}
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5739,7 +5826,7 @@ func (x *AmbiguousName) String() string {
 func (*AmbiguousName) ProtoMessage() {}
 
 func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[63]
+	mi := &file_slimfaas_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5752,7 +5839,7 @@ func (x *AmbiguousName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmbiguousName.ProtoReflect.Descriptor instead.
 func (*AmbiguousName) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{63}
+	return file_slimfaas_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AmbiguousName) GetName() string {
@@ -5794,7 +5881,7 @@ type ConfigWarnings struct {
 
 func (x *ConfigWarnings) Reset() {
 	*x = ConfigWarnings{}
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5806,7 +5893,7 @@ func (x *ConfigWarnings) String() string {
 func (*ConfigWarnings) ProtoMessage() {}
 
 func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[64]
+	mi := &file_slimfaas_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5819,7 +5906,7 @@ func (x *ConfigWarnings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarnings.ProtoReflect.Descriptor instead.
 func (*ConfigWarnings) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{64}
+	return file_slimfaas_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ConfigWarnings) GetWarnings() []*ConfigWarning {
@@ -5848,7 +5935,7 @@ type ConfigWarning struct {
 
 func (x *ConfigWarning) Reset() {
 	*x = ConfigWarning{}
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +5947,7 @@ func (x *ConfigWarning) String() string {
 func (*ConfigWarning) ProtoMessage() {}
 
 func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[65]
+	mi := &file_slimfaas_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +5960,7 @@ func (x *ConfigWarning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigWarning.ProtoReflect.Descriptor instead.
 func (*ConfigWarning) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{65}
+	return file_slimfaas_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ConfigWarning) GetFunction() string {
@@ -5917,7 +6004,7 @@ type MissingPermission struct {
 
 func (x *MissingPermission) Reset() {
 	*x = MissingPermission{}
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +6016,7 @@ func (x *MissingPermission) String() string {
 func (*MissingPermission) ProtoMessage() {}
 
 func (x *MissingPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[66]
+	mi := &file_slimfaas_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6029,7 @@ func (x *MissingPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPermission.ProtoReflect.Descriptor instead.
 func (*MissingPermission) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{66}
+	return file_slimfaas_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MissingPermission) GetResource() string {
@@ -5989,7 +6076,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6088,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[67]
+	mi := &file_slimfaas_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6101,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{67}
+	return file_slimfaas_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Member) GetName() string {
@@ -6074,7 +6161,7 @@ type NodeRequest struct {
 
 func (x *NodeRequest) Reset() {
 	*x = NodeRequest{}
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6086,7 +6173,7 @@ func (x *NodeRequest) String() string {
 func (*NodeRequest) ProtoMessage() {}
 
 func (x *NodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[68]
+	mi := &file_slimfaas_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6099,7 +6186,7 @@ func (x *NodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRequest.ProtoReflect.Descriptor instead.
 func (*NodeRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{68}
+	return file_slimfaas_proto_rawDescGZIP(), []int{69}
 }
 
 type NodeResponse struct {
@@ -6119,7 +6206,7 @@ type NodeResponse struct {
 
 func (x *NodeResponse) Reset() {
 	*x = NodeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6131,7 +6218,7 @@ func (x *NodeResponse) String() string {
 func (*NodeResponse) ProtoMessage() {}
 
 func (x *NodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[69]
+	mi := &file_slimfaas_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6144,7 +6231,7 @@ func (x *NodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResponse.ProtoReflect.Descriptor instead.
 func (*NodeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{69}
+	return file_slimfaas_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NodeResponse) GetCluster() *ClusterResponse {
@@ -6222,7 +6309,7 @@ type DataFormat struct {
 
 func (x *DataFormat) Reset() {
 	*x = DataFormat{}
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6234,7 +6321,7 @@ func (x *DataFormat) String() string {
 func (*DataFormat) ProtoMessage() {}
 
 func (x *DataFormat) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[70]
+	mi := &file_slimfaas_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6247,7 +6334,7 @@ func (x *DataFormat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFormat.ProtoReflect.Descriptor instead.
 func (*DataFormat) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{70}
+	return file_slimfaas_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DataFormat) GetLog() uint32 {
@@ -6281,7 +6368,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6293,7 +6380,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[71]
+	mi := &file_slimfaas_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6306,7 +6393,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{71}
+	return file_slimfaas_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *AddMemberRequest) GetMember() *Member {
@@ -6333,7 +6420,7 @@ type PromoteMemberRequest struct {
 
 func (x *PromoteMemberRequest) Reset() {
 	*x = PromoteMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6345,7 +6432,7 @@ func (x *PromoteMemberRequest) String() string {
 func (*PromoteMemberRequest) ProtoMessage() {}
 
 func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[72]
+	mi := &file_slimfaas_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6358,7 +6445,7 @@ func (x *PromoteMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteMemberRequest.ProtoReflect.Descriptor instead.
 func (*PromoteMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{72}
+	return file_slimfaas_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PromoteMemberRequest) GetName() string {
@@ -6386,7 +6473,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6398,7 +6485,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[73]
+	mi := &file_slimfaas_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6411,7 +6498,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{73}
+	return file_slimfaas_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RemoveMemberRequest) GetName() string {
@@ -6445,7 +6532,7 @@ type ChangeResponse struct {
 
 func (x *ChangeResponse) Reset() {
 	*x = ChangeResponse{}
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6457,7 +6544,7 @@ func (x *ChangeResponse) String() string {
 func (*ChangeResponse) ProtoMessage() {}
 
 func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[74]
+	mi := &file_slimfaas_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6470,7 +6557,7 @@ func (x *ChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResponse.ProtoReflect.Descriptor instead.
 func (*ChangeResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{74}
+	return file_slimfaas_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ChangeResponse) GetConfigurationVersion() uint64 {
@@ -6496,7 +6583,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6508,7 +6595,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[75]
+	mi := &file_slimfaas_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6521,7 +6608,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{75}
+	return file_slimfaas_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TransferRequest) GetTo() string {
@@ -6539,7 +6626,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6551,7 +6638,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[76]
+	mi := &file_slimfaas_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6564,7 +6651,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{76}
+	return file_slimfaas_proto_rawDescGZIP(), []int{77}
 }
 
 type BackupRequest struct {
@@ -6575,7 +6662,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6587,7 +6674,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[77]
+	mi := &file_slimfaas_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6600,7 +6687,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{77}
+	return file_slimfaas_proto_rawDescGZIP(), []int{78}
 }
 
 type BackupResponse struct {
@@ -6617,7 +6704,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6629,7 +6716,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[78]
+	mi := &file_slimfaas_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6642,7 +6729,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{78}
+	return file_slimfaas_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BackupResponse) GetPart() isBackupResponse_Part {
@@ -6716,7 +6803,7 @@ type BackupHeader struct {
 
 func (x *BackupHeader) Reset() {
 	*x = BackupHeader{}
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6728,7 +6815,7 @@ func (x *BackupHeader) String() string {
 func (*BackupHeader) ProtoMessage() {}
 
 func (x *BackupHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[79]
+	mi := &file_slimfaas_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6741,7 +6828,7 @@ func (x *BackupHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHeader.ProtoReflect.Descriptor instead.
 func (*BackupHeader) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{79}
+	return file_slimfaas_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BackupHeader) GetInstallation() string {
@@ -6802,7 +6889,7 @@ type BackupEnd struct {
 
 func (x *BackupEnd) Reset() {
 	*x = BackupEnd{}
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6901,7 @@ func (x *BackupEnd) String() string {
 func (*BackupEnd) ProtoMessage() {}
 
 func (x *BackupEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[80]
+	mi := &file_slimfaas_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6914,7 @@ func (x *BackupEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupEnd.ProtoReflect.Descriptor instead.
 func (*BackupEnd) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{80}
+	return file_slimfaas_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BackupEnd) GetSha256() []byte {
@@ -6848,7 +6935,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6860,7 +6947,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[81]
+	mi := &file_slimfaas_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6873,7 +6960,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{81}
+	return file_slimfaas_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Version) GetEpoch() uint64 {
@@ -6997,7 +7084,7 @@ type FunctionRecord struct {
 
 func (x *FunctionRecord) Reset() {
 	*x = FunctionRecord{}
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7009,7 +7096,7 @@ func (x *FunctionRecord) String() string {
 func (*FunctionRecord) ProtoMessage() {}
 
 func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[82]
+	mi := &file_slimfaas_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7022,7 +7109,7 @@ func (x *FunctionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionRecord.ProtoReflect.Descriptor instead.
 func (*FunctionRecord) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{82}
+	return file_slimfaas_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FunctionRecord) GetName() string {
@@ -7361,20 +7448,23 @@ func (x *FunctionRecord) GetInPreview() bool {
 	return false
 }
 
-// UnassignedAddresses helps an edge to tell unassigned callers from a pod whose address is late. It is empty while
-// there is no such pod. An address has 4 or 16 bytes, and each list is sorted as byte strings.
+// UnassignedAddresses helps an edge to tell unassigned callers from a pod whose address is late. Apart from pods, it is
+// empty while there is no such pod. An address has 4 or 16 bytes, and each list is sorted as byte strings.
 type UnassignedAddresses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Known         [][]byte               `protobuf:"bytes,1,rep,name=known,proto3" json:"known,omitempty"`                                         // of nodes, and of running pods that belong to no environment
 	Released      [][]byte               `protobuf:"bytes,2,rep,name=released,proto3" json:"released,omitempty"`                                   // of pods that have ended, so that a new pod may have them
 	CoversAllPods bool                   `protobuf:"varint,3,opt,name=covers_all_pods,json=coversAllPods,proto3" json:"covers_all_pods,omitempty"` // the lists are filled, and every namespace is watched
+	// pods lists the pods that belong to no environment, outside SlimFaas's own namespace. It is filled whenever another
+	// namespace is the default one.
+	Pods          [][]byte `protobuf:"bytes,4,rep,name=pods,proto3" json:"pods,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *UnassignedAddresses) Reset() {
 	*x = UnassignedAddresses{}
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7386,7 +7476,7 @@ func (x *UnassignedAddresses) String() string {
 func (*UnassignedAddresses) ProtoMessage() {}
 
 func (x *UnassignedAddresses) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[83]
+	mi := &file_slimfaas_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7399,7 +7489,7 @@ func (x *UnassignedAddresses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnassignedAddresses.ProtoReflect.Descriptor instead.
 func (*UnassignedAddresses) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{83}
+	return file_slimfaas_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *UnassignedAddresses) GetKnown() [][]byte {
@@ -7423,6 +7513,13 @@ func (x *UnassignedAddresses) GetCoversAllPods() bool {
 	return false
 }
 
+func (x *UnassignedAddresses) GetPods() [][]byte {
+	if x != nil {
+		return x.Pods
+	}
+	return nil
+}
+
 // NamespaceRules is the form of environment.Rules in the function table.
 type NamespaceRules struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -7437,7 +7534,7 @@ type NamespaceRules struct {
 
 func (x *NamespaceRules) Reset() {
 	*x = NamespaceRules{}
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7449,7 +7546,7 @@ func (x *NamespaceRules) String() string {
 func (*NamespaceRules) ProtoMessage() {}
 
 func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[84]
+	mi := &file_slimfaas_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7462,7 +7559,7 @@ func (x *NamespaceRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceRules.ProtoReflect.Descriptor instead.
 func (*NamespaceRules) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{84}
+	return file_slimfaas_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *NamespaceRules) GetDefaultNamespace() string {
@@ -7512,7 +7609,7 @@ type FailedStart struct {
 
 func (x *FailedStart) Reset() {
 	*x = FailedStart{}
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7524,7 +7621,7 @@ func (x *FailedStart) String() string {
 func (*FailedStart) ProtoMessage() {}
 
 func (x *FailedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[85]
+	mi := &file_slimfaas_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7537,7 +7634,7 @@ func (x *FailedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedStart.ProtoReflect.Descriptor instead.
 func (*FailedStart) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{85}
+	return file_slimfaas_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FailedStart) GetCause() string {
@@ -7574,7 +7671,7 @@ type OperatorStop struct {
 
 func (x *OperatorStop) Reset() {
 	*x = OperatorStop{}
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7586,7 +7683,7 @@ func (x *OperatorStop) String() string {
 func (*OperatorStop) ProtoMessage() {}
 
 func (x *OperatorStop) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[86]
+	mi := &file_slimfaas_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7599,7 +7696,7 @@ func (x *OperatorStop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStop.ProtoReflect.Descriptor instead.
 func (*OperatorStop) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{86}
+	return file_slimfaas_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *OperatorStop) GetTimeoutMs() uint64 {
@@ -7650,7 +7747,7 @@ type PortGrant struct {
 
 func (x *PortGrant) Reset() {
 	*x = PortGrant{}
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7662,7 +7759,7 @@ func (x *PortGrant) String() string {
 func (*PortGrant) ProtoMessage() {}
 
 func (x *PortGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[87]
+	mi := &file_slimfaas_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7675,7 +7772,7 @@ func (x *PortGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGrant.ProtoReflect.Descriptor instead.
 func (*PortGrant) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{87}
+	return file_slimfaas_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PortGrant) GetPort() uint32 {
@@ -7750,7 +7847,7 @@ type Follower struct {
 
 func (x *Follower) Reset() {
 	*x = Follower{}
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +7859,7 @@ func (x *Follower) String() string {
 func (*Follower) ProtoMessage() {}
 
 func (x *Follower) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[88]
+	mi := &file_slimfaas_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +7872,7 @@ func (x *Follower) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Follower.ProtoReflect.Descriptor instead.
 func (*Follower) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{88}
+	return file_slimfaas_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Follower) GetName() string {
@@ -7834,7 +7931,7 @@ type RoutedService struct {
 
 func (x *RoutedService) Reset() {
 	*x = RoutedService{}
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7846,7 +7943,7 @@ func (x *RoutedService) String() string {
 func (*RoutedService) ProtoMessage() {}
 
 func (x *RoutedService) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[89]
+	mi := &file_slimfaas_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7859,7 +7956,7 @@ func (x *RoutedService) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutedService.ProtoReflect.Descriptor instead.
 func (*RoutedService) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{89}
+	return file_slimfaas_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RoutedService) GetName() string {
@@ -7937,7 +8034,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7949,7 +8046,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[90]
+	mi := &file_slimfaas_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7962,7 +8059,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{90}
+	return file_slimfaas_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Replica) GetName() string {
@@ -8126,7 +8223,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8235,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[91]
+	mi := &file_slimfaas_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8248,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{91}
+	return file_slimfaas_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Identity) GetAddresses() []*OwnAddress {
@@ -8187,7 +8284,7 @@ type OwnAddress struct {
 
 func (x *OwnAddress) Reset() {
 	*x = OwnAddress{}
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8199,7 +8296,7 @@ func (x *OwnAddress) String() string {
 func (*OwnAddress) ProtoMessage() {}
 
 func (x *OwnAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[92]
+	mi := &file_slimfaas_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8212,7 +8309,7 @@ func (x *OwnAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnAddress.ProtoReflect.Descriptor instead.
 func (*OwnAddress) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{92}
+	return file_slimfaas_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *OwnAddress) GetIp() string {
@@ -8240,7 +8337,7 @@ type WorkerPlace struct {
 
 func (x *WorkerPlace) Reset() {
 	*x = WorkerPlace{}
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8252,7 +8349,7 @@ func (x *WorkerPlace) String() string {
 func (*WorkerPlace) ProtoMessage() {}
 
 func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[93]
+	mi := &file_slimfaas_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8265,7 +8362,7 @@ func (x *WorkerPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPlace.ProtoReflect.Descriptor instead.
 func (*WorkerPlace) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{93}
+	return file_slimfaas_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *WorkerPlace) GetEdge() string {
@@ -8295,7 +8392,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8404,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[94]
+	mi := &file_slimfaas_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8417,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{94}
+	return file_slimfaas_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Probe) GetKind() ProbeKind {
@@ -8379,7 +8476,7 @@ type TableDigest struct {
 
 func (x *TableDigest) Reset() {
 	*x = TableDigest{}
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8391,7 +8488,7 @@ func (x *TableDigest) String() string {
 func (*TableDigest) ProtoMessage() {}
 
 func (x *TableDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[95]
+	mi := &file_slimfaas_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8404,7 +8501,7 @@ func (x *TableDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableDigest.ProtoReflect.Descriptor instead.
 func (*TableDigest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{95}
+	return file_slimfaas_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TableDigest) GetVersion() *Version {
@@ -8481,7 +8578,7 @@ type HelperFailure struct {
 
 func (x *HelperFailure) Reset() {
 	*x = HelperFailure{}
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8590,7 @@ func (x *HelperFailure) String() string {
 func (*HelperFailure) ProtoMessage() {}
 
 func (x *HelperFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[96]
+	mi := &file_slimfaas_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8603,7 @@ func (x *HelperFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelperFailure.ProtoReflect.Descriptor instead.
 func (*HelperFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{96}
+	return file_slimfaas_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *HelperFailure) GetName() string {
@@ -8532,7 +8629,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8544,7 +8641,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[97]
+	mi := &file_slimfaas_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8557,7 +8654,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{97}
+	return file_slimfaas_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PullRequest) GetSince() *Version {
@@ -8578,7 +8675,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8590,7 +8687,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[98]
+	mi := &file_slimfaas_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8603,7 +8700,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{98}
+	return file_slimfaas_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PullResponse) GetDigest() *TableDigest {
@@ -8640,7 +8737,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8652,7 +8749,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[99]
+	mi := &file_slimfaas_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8665,7 +8762,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{99}
+	return file_slimfaas_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Wake) GetFunctions() []string {
@@ -8702,7 +8799,7 @@ type ReplicaHint struct {
 
 func (x *ReplicaHint) Reset() {
 	*x = ReplicaHint{}
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8714,7 +8811,7 @@ func (x *ReplicaHint) String() string {
 func (*ReplicaHint) ProtoMessage() {}
 
 func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[100]
+	mi := &file_slimfaas_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8727,7 +8824,7 @@ func (x *ReplicaHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaHint.ProtoReflect.Descriptor instead.
 func (*ReplicaHint) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{100}
+	return file_slimfaas_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReplicaHint) GetFunction() string {
@@ -8764,7 +8861,7 @@ type RecordAnnouncement struct {
 
 func (x *RecordAnnouncement) Reset() {
 	*x = RecordAnnouncement{}
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8776,7 +8873,7 @@ func (x *RecordAnnouncement) String() string {
 func (*RecordAnnouncement) ProtoMessage() {}
 
 func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[101]
+	mi := &file_slimfaas_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8789,7 +8886,7 @@ func (x *RecordAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordAnnouncement.ProtoReflect.Descriptor instead.
 func (*RecordAnnouncement) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{101}
+	return file_slimfaas_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RecordAnnouncement) GetRecord() *FunctionRecord {
@@ -8835,7 +8932,7 @@ type LoadReport struct {
 
 func (x *LoadReport) Reset() {
 	*x = LoadReport{}
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8847,7 +8944,7 @@ func (x *LoadReport) String() string {
 func (*LoadReport) ProtoMessage() {}
 
 func (x *LoadReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[102]
+	mi := &file_slimfaas_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8860,7 +8957,7 @@ func (x *LoadReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadReport.ProtoReflect.Descriptor instead.
 func (*LoadReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{102}
+	return file_slimfaas_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *LoadReport) GetEdge() string {
@@ -8939,7 +9036,7 @@ type Listeners struct {
 
 func (x *Listeners) Reset() {
 	*x = Listeners{}
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8951,7 +9048,7 @@ func (x *Listeners) String() string {
 func (*Listeners) ProtoMessage() {}
 
 func (x *Listeners) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[103]
+	mi := &file_slimfaas_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8964,7 +9061,7 @@ func (x *Listeners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listeners.ProtoReflect.Descriptor instead.
 func (*Listeners) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{103}
+	return file_slimfaas_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Listeners) GetOpen() []uint32 {
@@ -8999,7 +9096,7 @@ type PortError struct {
 
 func (x *PortError) Reset() {
 	*x = PortError{}
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9011,7 +9108,7 @@ func (x *PortError) String() string {
 func (*PortError) ProtoMessage() {}
 
 func (x *PortError) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[104]
+	mi := &file_slimfaas_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9024,7 +9121,7 @@ func (x *PortError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortError.ProtoReflect.Descriptor instead.
 func (*PortError) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{104}
+	return file_slimfaas_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PortError) GetPort() uint32 {
@@ -9095,7 +9192,7 @@ type FunctionLoad struct {
 
 func (x *FunctionLoad) Reset() {
 	*x = FunctionLoad{}
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9107,7 +9204,7 @@ func (x *FunctionLoad) String() string {
 func (*FunctionLoad) ProtoMessage() {}
 
 func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[105]
+	mi := &file_slimfaas_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9120,7 +9217,7 @@ func (x *FunctionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionLoad.ProtoReflect.Descriptor instead.
 func (*FunctionLoad) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{105}
+	return file_slimfaas_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *FunctionLoad) GetFunction() string {
@@ -9299,7 +9396,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9311,7 +9408,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[106]
+	mi := &file_slimfaas_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9324,7 +9421,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{106}
+	return file_slimfaas_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Outcomes) GetAgesMs() []uint64 {
@@ -9379,7 +9476,7 @@ type BusyReplica struct {
 
 func (x *BusyReplica) Reset() {
 	*x = BusyReplica{}
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9391,7 +9488,7 @@ func (x *BusyReplica) String() string {
 func (*BusyReplica) ProtoMessage() {}
 
 func (x *BusyReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[107]
+	mi := &file_slimfaas_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9404,7 +9501,7 @@ func (x *BusyReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BusyReplica.ProtoReflect.Descriptor instead.
 func (*BusyReplica) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{107}
+	return file_slimfaas_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *BusyReplica) GetReplica() string {
@@ -9434,7 +9531,7 @@ type LoadAsk struct {
 
 func (x *LoadAsk) Reset() {
 	*x = LoadAsk{}
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9446,7 +9543,7 @@ func (x *LoadAsk) String() string {
 func (*LoadAsk) ProtoMessage() {}
 
 func (x *LoadAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[108]
+	mi := &file_slimfaas_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9459,7 +9556,7 @@ func (x *LoadAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadAsk.ProtoReflect.Descriptor instead.
 func (*LoadAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{108}
+	return file_slimfaas_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LoadAsk) GetEdge() string {
@@ -9498,7 +9595,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9510,7 +9607,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[109]
+	mi := &file_slimfaas_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9523,7 +9620,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{109}
+	return file_slimfaas_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Attempt) GetFunction() string {
@@ -9634,7 +9731,7 @@ type AttemptsAsk struct {
 
 func (x *AttemptsAsk) Reset() {
 	*x = AttemptsAsk{}
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9646,7 +9743,7 @@ func (x *AttemptsAsk) String() string {
 func (*AttemptsAsk) ProtoMessage() {}
 
 func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[110]
+	mi := &file_slimfaas_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9659,7 +9756,7 @@ func (x *AttemptsAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttemptsAsk.ProtoReflect.Descriptor instead.
 func (*AttemptsAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{110}
+	return file_slimfaas_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AttemptsAsk) GetEdge() string {
@@ -9710,7 +9807,7 @@ type Attempts struct {
 
 func (x *Attempts) Reset() {
 	*x = Attempts{}
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9722,7 +9819,7 @@ func (x *Attempts) String() string {
 func (*Attempts) ProtoMessage() {}
 
 func (x *Attempts) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[111]
+	mi := &file_slimfaas_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9735,7 +9832,7 @@ func (x *Attempts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempts.ProtoReflect.Descriptor instead.
 func (*Attempts) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{111}
+	return file_slimfaas_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Attempts) GetAttempts() []*Attempt {
@@ -9791,7 +9888,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9803,7 +9900,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[112]
+	mi := &file_slimfaas_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9816,7 +9913,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{112}
+	return file_slimfaas_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Client) GetFunction() string {
@@ -9885,7 +9982,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9897,7 +9994,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[113]
+	mi := &file_slimfaas_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9910,7 +10007,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{113}
+	return file_slimfaas_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *WorkCount) GetBegun() uint64 {
@@ -9959,7 +10056,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9971,7 +10068,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[114]
+	mi := &file_slimfaas_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9984,7 +10081,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{114}
+	return file_slimfaas_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *DrainReport) GetReplica() string {
@@ -10111,7 +10208,7 @@ type DemandReport struct {
 
 func (x *DemandReport) Reset() {
 	*x = DemandReport{}
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10123,7 +10220,7 @@ func (x *DemandReport) String() string {
 func (*DemandReport) ProtoMessage() {}
 
 func (x *DemandReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[115]
+	mi := &file_slimfaas_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10136,7 +10233,7 @@ func (x *DemandReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
 func (*DemandReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{115}
+	return file_slimfaas_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *DemandReport) GetNode() string {
@@ -10291,7 +10388,7 @@ type NameInNamespaces struct {
 
 func (x *NameInNamespaces) Reset() {
 	*x = NameInNamespaces{}
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10303,7 +10400,7 @@ func (x *NameInNamespaces) String() string {
 func (*NameInNamespaces) ProtoMessage() {}
 
 func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[116]
+	mi := &file_slimfaas_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10316,7 +10413,7 @@ func (x *NameInNamespaces) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameInNamespaces.ProtoReflect.Descriptor instead.
 func (*NameInNamespaces) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{116}
+	return file_slimfaas_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *NameInNamespaces) GetNoun() string {
@@ -10355,7 +10452,7 @@ type LimitReport struct {
 
 func (x *LimitReport) Reset() {
 	*x = LimitReport{}
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10367,7 +10464,7 @@ func (x *LimitReport) String() string {
 func (*LimitReport) ProtoMessage() {}
 
 func (x *LimitReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[117]
+	mi := &file_slimfaas_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10380,7 +10477,7 @@ func (x *LimitReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitReport.ProtoReflect.Descriptor instead.
 func (*LimitReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{117}
+	return file_slimfaas_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *LimitReport) GetLimit() QueueLimit {
@@ -10438,7 +10535,7 @@ type ScheduleReport struct {
 
 func (x *ScheduleReport) Reset() {
 	*x = ScheduleReport{}
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10450,7 +10547,7 @@ func (x *ScheduleReport) String() string {
 func (*ScheduleReport) ProtoMessage() {}
 
 func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[118]
+	mi := &file_slimfaas_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10463,7 +10560,7 @@ func (x *ScheduleReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleReport.ProtoReflect.Descriptor instead.
 func (*ScheduleReport) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{118}
+	return file_slimfaas_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ScheduleReport) GetCount() uint32 {
@@ -10510,7 +10607,7 @@ type ScheduleFailure struct {
 
 func (x *ScheduleFailure) Reset() {
 	*x = ScheduleFailure{}
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10522,7 +10619,7 @@ func (x *ScheduleFailure) String() string {
 func (*ScheduleFailure) ProtoMessage() {}
 
 func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[119]
+	mi := &file_slimfaas_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10535,7 +10632,7 @@ func (x *ScheduleFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleFailure.ProtoReflect.Descriptor instead.
 func (*ScheduleFailure) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{119}
+	return file_slimfaas_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ScheduleFailure) GetJob() string {
@@ -10598,7 +10695,7 @@ type UnreadStream struct {
 
 func (x *UnreadStream) Reset() {
 	*x = UnreadStream{}
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10610,7 +10707,7 @@ func (x *UnreadStream) String() string {
 func (*UnreadStream) ProtoMessage() {}
 
 func (x *UnreadStream) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[120]
+	mi := &file_slimfaas_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10623,7 +10720,7 @@ func (x *UnreadStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnreadStream.ProtoReflect.Descriptor instead.
 func (*UnreadStream) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{120}
+	return file_slimfaas_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *UnreadStream) GetStream() string {
@@ -10654,7 +10751,7 @@ type StreamProblem struct {
 
 func (x *StreamProblem) Reset() {
 	*x = StreamProblem{}
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10666,7 +10763,7 @@ func (x *StreamProblem) String() string {
 func (*StreamProblem) ProtoMessage() {}
 
 func (x *StreamProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[121]
+	mi := &file_slimfaas_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10679,7 +10776,7 @@ func (x *StreamProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamProblem.ProtoReflect.Descriptor instead.
 func (*StreamProblem) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{121}
+	return file_slimfaas_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StreamProblem) GetStream() string {
@@ -10731,7 +10828,7 @@ type LateSchedule struct {
 
 func (x *LateSchedule) Reset() {
 	*x = LateSchedule{}
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10743,7 +10840,7 @@ func (x *LateSchedule) String() string {
 func (*LateSchedule) ProtoMessage() {}
 
 func (x *LateSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[122]
+	mi := &file_slimfaas_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10756,7 +10853,7 @@ func (x *LateSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateSchedule.ProtoReflect.Descriptor instead.
 func (*LateSchedule) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{122}
+	return file_slimfaas_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *LateSchedule) GetJob() string {
@@ -10817,17 +10914,18 @@ type FunctionDemand struct {
 	Stall     *Stall `protobuf:"bytes,40,opt,name=stall,proto3" json:"stall,omitempty"` // absent on the bus, or if no call is due
 	// The calls that wait for their ordering key or for the rate limit are part of waiting, and not of queued, because
 	// more replicas would not start them.
-	Blocked       uint64        `protobuf:"varint,41,opt,name=blocked,proto3" json:"blocked,omitempty"`
-	RateLimited   uint64        `protobuf:"varint,42,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
-	RateLimit     string        `protobuf:"bytes,43,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`       // the limit that the leader applies, if any
-	BlockedKeys   []*BlockedKey `protobuf:"bytes,44,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"` // the few that matter most; only with with_health
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Blocked         uint64        `protobuf:"varint,41,opt,name=blocked,proto3" json:"blocked,omitempty"`
+	RateLimited     uint64        `protobuf:"varint,42,opt,name=rate_limited,json=rateLimited,proto3" json:"rate_limited,omitempty"`
+	RateLimit       string        `protobuf:"bytes,43,opt,name=rate_limit,json=rateLimit,proto3" json:"rate_limit,omitempty"`                    // the limit that the leader applies, if any
+	BlockedKeys     []*BlockedKey `protobuf:"bytes,44,rep,name=blocked_keys,json=blockedKeys,proto3" json:"blocked_keys,omitempty"`              // the few that matter most; only with with_health
+	FailingWebhooks uint64        `protobuf:"varint,45,opt,name=failing_webhooks,json=failingWebhooks,proto3" json:"failing_webhooks,omitempty"` // unfinished, though any other call would be dead by now; absent on the bus
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FunctionDemand) Reset() {
 	*x = FunctionDemand{}
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10839,7 +10937,7 @@ func (x *FunctionDemand) String() string {
 func (*FunctionDemand) ProtoMessage() {}
 
 func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[123]
+	mi := &file_slimfaas_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10852,7 +10950,7 @@ func (x *FunctionDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDemand.ProtoReflect.Descriptor instead.
 func (*FunctionDemand) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{123}
+	return file_slimfaas_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *FunctionDemand) GetFunction() string {
@@ -10988,6 +11086,13 @@ func (x *FunctionDemand) GetBlockedKeys() []*BlockedKey {
 	return nil
 }
 
+func (x *FunctionDemand) GetFailingWebhooks() uint64 {
+	if x != nil {
+		return x.FailingWebhooks
+	}
+	return 0
+}
+
 // BlockedKey is an ordering key for which calls wait.
 type BlockedKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -11001,7 +11106,7 @@ type BlockedKey struct {
 
 func (x *BlockedKey) Reset() {
 	*x = BlockedKey{}
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11013,7 +11118,7 @@ func (x *BlockedKey) String() string {
 func (*BlockedKey) ProtoMessage() {}
 
 func (x *BlockedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[124]
+	mi := &file_slimfaas_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11026,7 +11131,7 @@ func (x *BlockedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKey.ProtoReflect.Descriptor instead.
 func (*BlockedKey) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{124}
+	return file_slimfaas_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *BlockedKey) GetHolder() *Call {
@@ -11070,7 +11175,7 @@ type Stall struct {
 
 func (x *Stall) Reset() {
 	*x = Stall{}
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11082,7 +11187,7 @@ func (x *Stall) String() string {
 func (*Stall) ProtoMessage() {}
 
 func (x *Stall) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[125]
+	mi := &file_slimfaas_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11095,7 +11200,7 @@ func (x *Stall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stall.ProtoReflect.Descriptor instead.
 func (*Stall) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{125}
+	return file_slimfaas_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Stall) GetDurationMs() uint64 {
@@ -11136,7 +11241,7 @@ type CoordinationChanged struct {
 
 func (x *CoordinationChanged) Reset() {
 	*x = CoordinationChanged{}
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11148,7 +11253,7 @@ func (x *CoordinationChanged) String() string {
 func (*CoordinationChanged) ProtoMessage() {}
 
 func (x *CoordinationChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[126]
+	mi := &file_slimfaas_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11161,7 +11266,7 @@ func (x *CoordinationChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinationChanged.ProtoReflect.Descriptor instead.
 func (*CoordinationChanged) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{126}
+	return file_slimfaas_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CoordinationChanged) GetIndex() uint64 {
@@ -11182,7 +11287,7 @@ type TableAsk struct {
 
 func (x *TableAsk) Reset() {
 	*x = TableAsk{}
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11194,7 +11299,7 @@ func (x *TableAsk) String() string {
 func (*TableAsk) ProtoMessage() {}
 
 func (x *TableAsk) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[127]
+	mi := &file_slimfaas_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11207,7 +11312,7 @@ func (x *TableAsk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableAsk.ProtoReflect.Descriptor instead.
 func (*TableAsk) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{127}
+	return file_slimfaas_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *TableAsk) GetScaler() string {
@@ -11235,7 +11340,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11247,7 +11352,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[128]
+	mi := &file_slimfaas_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11260,7 +11365,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{128}
+	return file_slimfaas_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExplainRequest) GetFunction() string {
@@ -11332,7 +11437,7 @@ type MetricsQuery struct {
 
 func (x *MetricsQuery) Reset() {
 	*x = MetricsQuery{}
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11344,7 +11449,7 @@ func (x *MetricsQuery) String() string {
 func (*MetricsQuery) ProtoMessage() {}
 
 func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[129]
+	mi := &file_slimfaas_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11357,7 +11462,7 @@ func (x *MetricsQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetricsQuery.ProtoReflect.Descriptor instead.
 func (*MetricsQuery) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{129}
+	return file_slimfaas_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *MetricsQuery) GetQuery() string {
@@ -11397,7 +11502,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11409,7 +11514,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[130]
+	mi := &file_slimfaas_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11422,7 +11527,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{130}
+	return file_slimfaas_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ExplainResponse) GetFound() bool {
@@ -11481,7 +11586,7 @@ type EdgeHello struct {
 
 func (x *EdgeHello) Reset() {
 	*x = EdgeHello{}
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11493,7 +11598,7 @@ func (x *EdgeHello) String() string {
 func (*EdgeHello) ProtoMessage() {}
 
 func (x *EdgeHello) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[131]
+	mi := &file_slimfaas_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11506,7 +11611,7 @@ func (x *EdgeHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EdgeHello.ProtoReflect.Descriptor instead.
 func (*EdgeHello) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{131}
+	return file_slimfaas_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EdgeHello) GetEdge() string {
@@ -11554,7 +11659,7 @@ type EventShare struct {
 
 func (x *EventShare) Reset() {
 	*x = EventShare{}
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11566,7 +11671,7 @@ func (x *EventShare) String() string {
 func (*EventShare) ProtoMessage() {}
 
 func (x *EventShare) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[132]
+	mi := &file_slimfaas_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11579,7 +11684,7 @@ func (x *EventShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShare.ProtoReflect.Descriptor instead.
 func (*EventShare) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{132}
+	return file_slimfaas_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EventShare) GetId() []byte {
@@ -11638,7 +11743,7 @@ type EventTarget struct {
 
 func (x *EventTarget) Reset() {
 	*x = EventTarget{}
-	mi := &file_slimfaas_proto_msgTypes[133]
+	mi := &file_slimfaas_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11650,7 +11755,7 @@ func (x *EventTarget) String() string {
 func (*EventTarget) ProtoMessage() {}
 
 func (x *EventTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[133]
+	mi := &file_slimfaas_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11663,7 +11768,7 @@ func (x *EventTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTarget.ProtoReflect.Descriptor instead.
 func (*EventTarget) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{133}
+	return file_slimfaas_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *EventTarget) GetFunction() string {
@@ -11715,7 +11820,7 @@ type EventShareReply struct {
 
 func (x *EventShareReply) Reset() {
 	*x = EventShareReply{}
-	mi := &file_slimfaas_proto_msgTypes[134]
+	mi := &file_slimfaas_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11727,7 +11832,7 @@ func (x *EventShareReply) String() string {
 func (*EventShareReply) ProtoMessage() {}
 
 func (x *EventShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[134]
+	mi := &file_slimfaas_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11740,7 +11845,7 @@ func (x *EventShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventShareReply.ProtoReflect.Descriptor instead.
 func (*EventShareReply) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{134}
+	return file_slimfaas_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *EventShareReply) GetEdge() string {
@@ -11780,7 +11885,7 @@ type EventResult struct {
 
 func (x *EventResult) Reset() {
 	*x = EventResult{}
-	mi := &file_slimfaas_proto_msgTypes[135]
+	mi := &file_slimfaas_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11792,7 +11897,7 @@ func (x *EventResult) String() string {
 func (*EventResult) ProtoMessage() {}
 
 func (x *EventResult) ProtoReflect() protoreflect.Message {
-	mi := &file_slimfaas_proto_msgTypes[135]
+	mi := &file_slimfaas_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11805,7 +11910,7 @@ func (x *EventResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventResult.ProtoReflect.Descriptor instead.
 func (*EventResult) Descriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{135}
+	return file_slimfaas_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *EventResult) GetFunction() string {
@@ -12206,7 +12311,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fcommit_index\x18\x06 \x01(\x04R\vcommitIndex\x12-\n" +
 	"\amembers\x18\a \x03(\v2\x13.slimfaas.v1.MemberR\amembers\x12\"\n" +
 	"\finstallation\x18\b \x01(\tR\finstallation\x122\n" +
-	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\xc2\x06\n" +
+	"\x06status\x18\t \x01(\v2\x1a.slimfaas.v1.ProcessStatusR\x06status\"\x93\a\n" +
 	"\rProcessStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x1e\n" +
@@ -12223,10 +12328,17 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x03(\v2\x13.slimfaas.v1.ClientR\x06wakers\x12N\n" +
 	"\fstate_hashes\x18U \x03(\v2+.slimfaas.v1.ProcessStatus.StateHashesEntryR\vstateHashes\x12'\n" +
 	"\x0fother_histories\x18\v \x03(\tR\x0eotherHistories\x12-\n" +
-	"\x05notes\x18Y \x03(\v2\x17.slimfaas.v1.StatusNoteR\x05notes\x1a>\n" +
+	"\x05notes\x18Y \x03(\v2\x17.slimfaas.v1.StatusNoteR\x05notes\x12O\n" +
+	"\x13hanging_subscribers\x18\f \x03(\v2\x1e.slimfaas.v1.HangingSubscriberR\x12hangingSubscribers\x1a>\n" +
 	"\x10StateHashesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"}\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"v\n" +
+	"\x11HangingSubscriber\x12\x1a\n" +
+	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x1e\n" +
+	"\n" +
+	"deliveries\x18\x02 \x01(\rR\n" +
+	"deliveries\x12%\n" +
+	"\x0erefuses_events\x18\x03 \x01(\bR\rrefusesEvents\"}\n" +
 	"\n" +
 	"StatusNote\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.slimfaas.v1.NoteKindR\x04kind\x12\x1a\n" +
@@ -12242,7 +12354,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\fused_percent\x18\x01 \x01(\x01R\vusedPercent\x12%\n" +
 	"\x0ereject_percent\x18\x02 \x01(\x01R\rrejectPercent\x12\x1c\n" +
 	"\trejecting\x18\x03 \x01(\bR\trejecting\x12*\n" +
-	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xb9\x04\n" +
+	"\x11catch_up_obstacle\x18\x04 \x01(\tR\x0fcatchUpObstacle\"\xfe\x04\n" +
 	"\x0eAccessSettings\x12#\n" +
 	"\rloopback_only\x18\x01 \x01(\bR\floopbackOnly\x12 \n" +
 	"\fhas_api_keys\x18\x02 \x01(\bR\n" +
@@ -12258,13 +12370,15 @@ const file_slimfaas_proto_rawDesc = "" +
 	" \x03(\tR\x0fkeyFileProblems\x12C\n" +
 	"\x12forwarded_refusals\x18\v \x03(\v2\x14.slimfaas.v1.RefusalR\x11forwardedRefusals\x12J\n" +
 	"\x16other_address_refusals\x18\f \x03(\v2\x14.slimfaas.v1.RefusalR\x14otherAddressRefusals\x12;\n" +
-	"\x1aserves_only_function_hosts\x18\r \x01(\bR\x17servesOnlyFunctionHostsJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
-	"J\x04\b\x14\x10\x15\"^\n" +
+	"\x1aserves_only_function_hosts\x18\r \x01(\bR\x17servesOnlyFunctionHosts\x12C\n" +
+	"\x12publisher_refusals\x18\x0e \x03(\v2\x14.slimfaas.v1.RefusalR\x11publisherRefusalsJ\x04\b\b\x10\tJ\x04\b\t\x10\n" +
+	"J\x04\b\x14\x10\x15\"\x82\x01\n" +
 	"\aRefusal\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\tR\x06caller\x12\x1f\n" +
 	"\vown_address\x18\x03 \x01(\tR\n" +
-	"ownAddress\"\x80\x01\n" +
+	"ownAddress\x12\"\n" +
+	"\fsubscription\x18\x04 \x01(\tR\fsubscription\"\x80\x01\n" +
 	"\tProxyName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12+\n" +
@@ -12403,11 +12517,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x14unassigned_addresses\x18\xb4\x01 \x01(\v2 .slimfaas.v1.UnassignedAddressesR\x13unassignedAddresses\x124\n" +
 	"\tfollowers\x18\xc8\x01 \x03(\v2\x15.slimfaas.v1.FollowerR\tfollowers\x12\x1e\n" +
 	"\n" +
-	"in_preview\x18\x9f\x01 \x01(\bR\tinPreview\"o\n" +
+	"in_preview\x18\x9f\x01 \x01(\bR\tinPreview\"\x83\x01\n" +
 	"\x13UnassignedAddresses\x12\x14\n" +
 	"\x05known\x18\x01 \x03(\fR\x05known\x12\x1a\n" +
 	"\breleased\x18\x02 \x03(\fR\breleased\x12&\n" +
-	"\x0fcovers_all_pods\x18\x03 \x01(\bR\rcoversAllPods\"\xca\x01\n" +
+	"\x0fcovers_all_pods\x18\x03 \x01(\bR\rcoversAllPods\x12\x12\n" +
+	"\x04pods\x18\x04 \x03(\fR\x04pods\"\xca\x01\n" +
 	"\x0eNamespaceRules\x12+\n" +
 	"\x11default_namespace\x18\x01 \x01(\tR\x10defaultNamespace\x12,\n" +
 	"\x12own_is_environment\x18\x02 \x01(\bR\x10ownIsEnvironment\x12\x1a\n" +
@@ -12710,7 +12825,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"overdue_ms\x18\x03 \x01(\x04R\toverdueMs\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\bR\arunning\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"\x81\x05\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\"\xac\x05\n" +
 	"\x0eFunctionDemand\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\x04R\x06queued\x12\x18\n" +
@@ -12734,7 +12849,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\frate_limited\x18* \x01(\x04R\vrateLimited\x12\x1d\n" +
 	"\n" +
 	"rate_limit\x18+ \x01(\tR\trateLimit\x12:\n" +
-	"\fblocked_keys\x18, \x03(\v2\x17.slimfaas.v1.BlockedKeyR\vblockedKeys\"\x8a\x01\n" +
+	"\fblocked_keys\x18, \x03(\v2\x17.slimfaas.v1.BlockedKeyR\vblockedKeys\x12)\n" +
+	"\x10failing_webhooks\x18- \x01(\x04R\x0ffailingWebhooks\"\x8a\x01\n" +
 	"\n" +
 	"BlockedKey\x12)\n" +
 	"\x06holder\x18\x01 \x01(\v2\x11.slimfaas.v1.CallR\x06holder\x12\x18\n" +
@@ -12948,7 +13064,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 }
 
 var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
+var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
 	(QueueLimit)(0),              // 1: slimfaas.v1.QueueLimit
@@ -13021,94 +13137,95 @@ var file_slimfaas_proto_goTypes = []any{
 	(*ClusterRequest)(nil),       // 68: slimfaas.v1.ClusterRequest
 	(*ClusterResponse)(nil),      // 69: slimfaas.v1.ClusterResponse
 	(*ProcessStatus)(nil),        // 70: slimfaas.v1.ProcessStatus
-	(*StatusNote)(nil),           // 71: slimfaas.v1.StatusNote
-	(*CertificateStatus)(nil),    // 72: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 73: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 74: slimfaas.v1.AccessSettings
-	(*Refusal)(nil),              // 75: slimfaas.v1.Refusal
-	(*ProxyName)(nil),            // 76: slimfaas.v1.ProxyName
-	(*AmbiguousName)(nil),        // 77: slimfaas.v1.AmbiguousName
-	(*ConfigWarnings)(nil),       // 78: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 79: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 80: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 81: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 82: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 83: slimfaas.v1.NodeResponse
-	(*DataFormat)(nil),           // 84: slimfaas.v1.DataFormat
-	(*AddMemberRequest)(nil),     // 85: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 86: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 87: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 88: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 89: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 90: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 91: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 92: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 93: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 94: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 95: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 96: slimfaas.v1.FunctionRecord
-	(*UnassignedAddresses)(nil),  // 97: slimfaas.v1.UnassignedAddresses
-	(*NamespaceRules)(nil),       // 98: slimfaas.v1.NamespaceRules
-	(*FailedStart)(nil),          // 99: slimfaas.v1.FailedStart
-	(*OperatorStop)(nil),         // 100: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 101: slimfaas.v1.PortGrant
-	(*Follower)(nil),             // 102: slimfaas.v1.Follower
-	(*RoutedService)(nil),        // 103: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 104: slimfaas.v1.Replica
-	(*Identity)(nil),             // 105: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 106: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 107: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 108: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 109: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 110: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 111: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 112: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 113: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 114: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 115: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 116: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 117: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 118: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 119: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 120: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 121: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 122: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 123: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 124: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 125: slimfaas.v1.Attempts
-	(*Client)(nil),               // 126: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 127: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 128: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 129: slimfaas.v1.DemandReport
-	(*NameInNamespaces)(nil),     // 130: slimfaas.v1.NameInNamespaces
-	(*LimitReport)(nil),          // 131: slimfaas.v1.LimitReport
-	(*ScheduleReport)(nil),       // 132: slimfaas.v1.ScheduleReport
-	(*ScheduleFailure)(nil),      // 133: slimfaas.v1.ScheduleFailure
-	(*UnreadStream)(nil),         // 134: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 135: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 136: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 137: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 138: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 139: slimfaas.v1.Stall
-	(*CoordinationChanged)(nil),  // 140: slimfaas.v1.CoordinationChanged
-	(*TableAsk)(nil),             // 141: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 142: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 143: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 144: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 145: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 146: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 147: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 148: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 149: slimfaas.v1.EventResult
-	nil,                          // 150: slimfaas.v1.CoordinationState.UsageEntry
-	nil,                          // 151: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 152: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 153: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 154: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 155: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 156: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 157: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 158: slimfaas.v1.ReadFileRequest
+	(*HangingSubscriber)(nil),    // 71: slimfaas.v1.HangingSubscriber
+	(*StatusNote)(nil),           // 72: slimfaas.v1.StatusNote
+	(*CertificateStatus)(nil),    // 73: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 74: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 75: slimfaas.v1.AccessSettings
+	(*Refusal)(nil),              // 76: slimfaas.v1.Refusal
+	(*ProxyName)(nil),            // 77: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 78: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 79: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 80: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 81: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 82: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 83: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 84: slimfaas.v1.NodeResponse
+	(*DataFormat)(nil),           // 85: slimfaas.v1.DataFormat
+	(*AddMemberRequest)(nil),     // 86: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 87: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 88: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 89: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 90: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 91: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 92: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 93: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 94: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 95: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 96: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 97: slimfaas.v1.FunctionRecord
+	(*UnassignedAddresses)(nil),  // 98: slimfaas.v1.UnassignedAddresses
+	(*NamespaceRules)(nil),       // 99: slimfaas.v1.NamespaceRules
+	(*FailedStart)(nil),          // 100: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 101: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 102: slimfaas.v1.PortGrant
+	(*Follower)(nil),             // 103: slimfaas.v1.Follower
+	(*RoutedService)(nil),        // 104: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 105: slimfaas.v1.Replica
+	(*Identity)(nil),             // 106: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 107: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 108: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 109: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 110: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 111: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 112: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 113: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 114: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 115: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 116: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 117: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 118: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 119: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 120: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 121: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 122: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 123: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 124: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 125: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 126: slimfaas.v1.Attempts
+	(*Client)(nil),               // 127: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 128: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 129: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 130: slimfaas.v1.DemandReport
+	(*NameInNamespaces)(nil),     // 131: slimfaas.v1.NameInNamespaces
+	(*LimitReport)(nil),          // 132: slimfaas.v1.LimitReport
+	(*ScheduleReport)(nil),       // 133: slimfaas.v1.ScheduleReport
+	(*ScheduleFailure)(nil),      // 134: slimfaas.v1.ScheduleFailure
+	(*UnreadStream)(nil),         // 135: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 136: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 137: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 138: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 139: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 140: slimfaas.v1.Stall
+	(*CoordinationChanged)(nil),  // 141: slimfaas.v1.CoordinationChanged
+	(*TableAsk)(nil),             // 142: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 143: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 144: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 145: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 146: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 147: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 148: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 149: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 150: slimfaas.v1.EventResult
+	nil,                          // 151: slimfaas.v1.CoordinationState.UsageEntry
+	nil,                          // 152: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 153: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 154: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 155: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 156: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 157: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 158: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 159: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
 	17,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
@@ -13125,15 +13242,15 @@ var file_slimfaas_proto_depIdxs = []int32{
 	32,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
 	21,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
 	22,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	153, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	154, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	154, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	155, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
 	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	154, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
-	153, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
+	155, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	154, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
 	20,  // 19: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 20: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
 	42,  // 21: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	155, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	156, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	2,   // 23: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	1,   // 24: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
 	3,   // 25: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
@@ -13170,139 +13287,141 @@ var file_slimfaas_proto_depIdxs = []int32{
 	64,  // 56: slimfaas.v1.CoordinationState.locks:type_name -> slimfaas.v1.Lock
 	65,  // 57: slimfaas.v1.CoordinationState.history:type_name -> slimfaas.v1.LastActivity
 	66,  // 58: slimfaas.v1.CoordinationState.overrides:type_name -> slimfaas.v1.Override
-	150, // 59: slimfaas.v1.CoordinationState.usage:type_name -> slimfaas.v1.CoordinationState.UsageEntry
+	151, // 59: slimfaas.v1.CoordinationState.usage:type_name -> slimfaas.v1.CoordinationState.UsageEntry
 	4,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	81,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	82,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
 	70,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	72,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	73,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	74,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	78,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	80,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	103, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	126, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	151, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
-	71,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
-	7,   // 72: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
-	76,  // 73: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	75,  // 74: slimfaas.v1.AccessSettings.forwarded_refusals:type_name -> slimfaas.v1.Refusal
-	75,  // 75: slimfaas.v1.AccessSettings.other_address_refusals:type_name -> slimfaas.v1.Refusal
-	79,  // 76: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	69,  // 77: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	84,  // 78: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
-	81,  // 79: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	93,  // 80: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	94,  // 81: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	95,  // 82: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	104, // 83: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	77,  // 84: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	9,   // 85: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	101, // 86: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	105, // 87: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	103, // 88: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	100, // 89: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	99,  // 90: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	98,  // 91: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
-	97,  // 92: slimfaas.v1.FunctionRecord.unassigned_addresses:type_name -> slimfaas.v1.UnassignedAddresses
-	102, // 93: slimfaas.v1.FunctionRecord.followers:type_name -> slimfaas.v1.Follower
-	10,  // 94: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	108, // 95: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	108, // 96: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	107, // 97: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 98: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 99: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	105, // 100: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	106, // 101: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 102: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	152, // 103: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	95,  // 104: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	110, // 105: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	95,  // 106: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	109, // 107: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	96,  // 108: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	104, // 109: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	96,  // 110: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	95,  // 111: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	119, // 112: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	117, // 113: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	118, // 114: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	118, // 115: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	128, // 116: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	127, // 117: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	127, // 118: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	121, // 119: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	120, // 120: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	123, // 121: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	70,  // 122: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	126, // 123: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	126, // 124: slimfaas.v1.Attempts.waking_call:type_name -> slimfaas.v1.Client
-	126, // 125: slimfaas.v1.Attempts.last_call:type_name -> slimfaas.v1.Client
-	95,  // 126: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	137, // 127: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	81,  // 128: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	136, // 129: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	156, // 130: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	135, // 131: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	134, // 132: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	132, // 133: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	131, // 134: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	130, // 135: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
-	130, // 136: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
-	1,   // 137: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 138: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	133, // 139: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	133, // 140: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 141: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	139, // 142: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	138, // 143: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 144: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	143, // 145: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 146: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	157, // 147: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	147, // 148: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	149, // 149: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 150: slimfaas.v1.CoordinationState.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 151: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 152: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 153: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 154: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 155: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 156: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.CoordinationRequest
-	67,  // 157: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 158: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 159: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	153, // 160: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	158, // 161: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	111, // 162: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	82,  // 163: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	85,  // 164: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	86,  // 165: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	87,  // 166: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	89,  // 167: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	91,  // 168: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 169: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 170: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 171: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 172: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 173: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 174: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.CoordinationState
-	129, // 175: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 176: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 177: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	155, // 178: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 179: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	112, // 180: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	83,  // 181: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	88,  // 182: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 183: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	88,  // 184: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	90,  // 185: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	92,  // 186: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	169, // [169:187] is the sub-list for method output_type
-	151, // [151:169] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	73,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	74,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	75,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	79,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	81,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	104, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	127, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	152, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	72,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
+	71,  // 72: slimfaas.v1.ProcessStatus.hanging_subscribers:type_name -> slimfaas.v1.HangingSubscriber
+	7,   // 73: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
+	77,  // 74: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	76,  // 75: slimfaas.v1.AccessSettings.forwarded_refusals:type_name -> slimfaas.v1.Refusal
+	76,  // 76: slimfaas.v1.AccessSettings.other_address_refusals:type_name -> slimfaas.v1.Refusal
+	76,  // 77: slimfaas.v1.AccessSettings.publisher_refusals:type_name -> slimfaas.v1.Refusal
+	80,  // 78: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	69,  // 79: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	85,  // 80: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
+	82,  // 81: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	94,  // 82: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	95,  // 83: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	96,  // 84: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	105, // 85: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	78,  // 86: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	9,   // 87: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	102, // 88: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	106, // 89: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	104, // 90: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	101, // 91: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	100, // 92: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	99,  // 93: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
+	98,  // 94: slimfaas.v1.FunctionRecord.unassigned_addresses:type_name -> slimfaas.v1.UnassignedAddresses
+	103, // 95: slimfaas.v1.FunctionRecord.followers:type_name -> slimfaas.v1.Follower
+	10,  // 96: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	109, // 97: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	109, // 98: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	108, // 99: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	11,  // 100: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	8,   // 101: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	106, // 102: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	107, // 103: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	12,  // 104: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	153, // 105: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	96,  // 106: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	111, // 107: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	96,  // 108: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	110, // 109: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	97,  // 110: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	105, // 111: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	97,  // 112: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	96,  // 113: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	120, // 114: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	118, // 115: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	119, // 116: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	119, // 117: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	129, // 118: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	128, // 119: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	128, // 120: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	122, // 121: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	121, // 122: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	124, // 123: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	70,  // 124: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	127, // 125: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	127, // 126: slimfaas.v1.Attempts.waking_call:type_name -> slimfaas.v1.Client
+	127, // 127: slimfaas.v1.Attempts.last_call:type_name -> slimfaas.v1.Client
+	96,  // 128: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	138, // 129: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	82,  // 130: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	137, // 131: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	157, // 132: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	136, // 133: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	135, // 134: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	133, // 135: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	132, // 136: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	131, // 137: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	131, // 138: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 139: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 140: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	134, // 141: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	134, // 142: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	13,  // 143: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	140, // 144: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	139, // 145: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	59,  // 146: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	144, // 147: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	70,  // 148: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	158, // 149: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	148, // 150: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	150, // 151: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	61,  // 152: slimfaas.v1.CoordinationState.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	15,  // 153: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	35,  // 154: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	33,  // 155: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	55,  // 156: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	57,  // 157: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	60,  // 158: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.CoordinationRequest
+	67,  // 159: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	68,  // 160: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	43,  // 161: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	154, // 162: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	159, // 163: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	112, // 164: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	83,  // 165: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	86,  // 166: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	87,  // 167: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	88,  // 168: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	90,  // 169: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	92,  // 170: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	16,  // 171: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	36,  // 172: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	34,  // 173: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	56,  // 174: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	58,  // 175: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	62,  // 176: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.CoordinationState
+	130, // 177: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	69,  // 178: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	44,  // 179: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	156, // 180: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	44,  // 181: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	113, // 182: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	84,  // 183: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	89,  // 184: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 185: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	89,  // 186: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	91,  // 187: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	93,  // 188: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	171, // [171:189] is the sub-list for method output_type
+	153, // [153:171] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -13349,22 +13468,22 @@ func file_slimfaas_proto_init() {
 		(*DeliverDown_NotLeader)(nil),
 		(*DeliverDown_Slots)(nil),
 	}
-	file_slimfaas_proto_msgTypes[78].OneofWrappers = []any{
+	file_slimfaas_proto_msgTypes[79].OneofWrappers = []any{
 		(*BackupResponse_Header)(nil),
 		(*BackupResponse_Data)(nil),
 		(*BackupResponse_End)(nil),
 	}
-	file_slimfaas_proto_msgTypes[86].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[128].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[87].OneofWrappers = []any{}
 	file_slimfaas_proto_msgTypes[129].OneofWrappers = []any{}
-	file_slimfaas_proto_msgTypes[135].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[130].OneofWrappers = []any{}
+	file_slimfaas_proto_msgTypes[136].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   139,
+			NumMessages:   140,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -139,7 +139,10 @@ type Publisher struct {
 	SubscribedByAnnotation bool `protobuf:"varint,4,opt,name=subscribed_by_annotation,json=subscribedByAnnotation" json:"subscribed_by_annotation,omitempty"`
 	Forwarded              bool `protobuf:"varint,5,opt,name=forwarded" json:"forwarded,omitempty"` // a replica has sent it with X-Forwarded-For, so it reaches no path that a rule makes private
 	// delivery_mode is not stored. The leader sets it in the grant of a broadcast, to a function.DeliveryMode.
-	DeliveryMode  string `protobuf:"bytes,6,opt,name=delivery_mode,json=deliveryMode" json:"delivery_mode,omitempty"`
+	DeliveryMode string `protobuf:"bytes,6,opt,name=delivery_mode,json=deliveryMode" json:"delivery_mode,omitempty"`
+	// keys is set for an external or forwarded publisher. If the message lacks it, SlimFaas/RequireKey and SlimFaas/Host
+	// refuse nothing.
+	Keys          *PublisherKeys `protobuf:"bytes,7,opt,name=keys" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +219,66 @@ func (x *Publisher) GetDeliveryMode() string {
 	return ""
 }
 
+func (x *Publisher) GetKeys() *PublisherKeys {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// PublisherKeys says what a publisher had to pass a function's keys or login.
+type PublisherKeys struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Holder         string                 `protobuf:"bytes,1,opt,name=holder" json:"holder,omitempty"`                                          // the name of its API key, if it sent a valid one
+	UsesAnyAddress bool                   `protobuf:"varint,2,opt,name=uses_any_address,json=usesAnyAddress" json:"uses_any_address,omitempty"` // it may call a function outside that function's own address, as an operator may
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *PublisherKeys) Reset() {
+	*x = PublisherKeys{}
+	mi := &file_stored_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublisherKeys) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublisherKeys) ProtoMessage() {}
+
+func (x *PublisherKeys) ProtoReflect() protoreflect.Message {
+	mi := &file_stored_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublisherKeys.ProtoReflect.Descriptor instead.
+func (*PublisherKeys) Descriptor() ([]byte, []int) {
+	return file_stored_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PublisherKeys) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *PublisherKeys) GetUsesAnyAddress() bool {
+	if x != nil {
+		return x.UsesAnyAddress
+	}
+	return false
+}
+
 // StoredAnswer is a function's response, kept for its caller, or its beginning, kept with a dead letter.
 type StoredAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -229,7 +292,7 @@ type StoredAnswer struct {
 
 func (x *StoredAnswer) Reset() {
 	*x = StoredAnswer{}
-	mi := &file_stored_proto_msgTypes[2]
+	mi := &file_stored_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -241,7 +304,7 @@ func (x *StoredAnswer) String() string {
 func (*StoredAnswer) ProtoMessage() {}
 
 func (x *StoredAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_stored_proto_msgTypes[2]
+	mi := &file_stored_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -254,7 +317,7 @@ func (x *StoredAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredAnswer.ProtoReflect.Descriptor instead.
 func (*StoredAnswer) Descriptor() ([]byte, []int) {
-	return file_stored_proto_rawDescGZIP(), []int{2}
+	return file_stored_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StoredAnswer) GetStatus() uint32 {
@@ -295,7 +358,7 @@ type Header struct {
 
 func (x *Header) Reset() {
 	*x = Header{}
-	mi := &file_stored_proto_msgTypes[3]
+	mi := &file_stored_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +370,7 @@ func (x *Header) String() string {
 func (*Header) ProtoMessage() {}
 
 func (x *Header) ProtoReflect() protoreflect.Message {
-	mi := &file_stored_proto_msgTypes[3]
+	mi := &file_stored_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +383,7 @@ func (x *Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Header.ProtoReflect.Descriptor instead.
 func (*Header) Descriptor() ([]byte, []int) {
-	return file_stored_proto_rawDescGZIP(), []int{3}
+	return file_stored_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Header) GetName() string {
@@ -348,14 +411,16 @@ type CallAttributes struct {
 	Private bool `protobuf:"varint,2,opt,name=private" json:"private,omitempty"`
 	// credentials is a hash of the submitter's credentials, or of their absence. It is set if the call has an idempotency
 	// key and keeps its result.
-	Credentials   []byte `protobuf:"bytes,3,opt,name=credentials" json:"credentials,omitempty"`
+	Credentials []byte `protobuf:"bytes,3,opt,name=credentials" json:"credentials,omitempty"`
+	// is_webhook marks a call from SlimFaas/AsyncPaths, which is retried for longer.
+	IsWebhook     bool `protobuf:"varint,4,opt,name=is_webhook,json=isWebhook" json:"is_webhook,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallAttributes) Reset() {
 	*x = CallAttributes{}
-	mi := &file_stored_proto_msgTypes[4]
+	mi := &file_stored_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +432,7 @@ func (x *CallAttributes) String() string {
 func (*CallAttributes) ProtoMessage() {}
 
 func (x *CallAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_stored_proto_msgTypes[4]
+	mi := &file_stored_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +445,7 @@ func (x *CallAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallAttributes.ProtoReflect.Descriptor instead.
 func (*CallAttributes) Descriptor() ([]byte, []int) {
-	return file_stored_proto_rawDescGZIP(), []int{4}
+	return file_stored_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CallAttributes) GetPath() string {
@@ -404,6 +469,13 @@ func (x *CallAttributes) GetCredentials() []byte {
 	return nil
 }
 
+func (x *CallAttributes) GetIsWebhook() bool {
+	if x != nil {
+		return x.IsWebhook
+	}
+	return false
+}
+
 var File_stored_proto protoreflect.FileDescriptor
 
 const file_stored_proto_rawDesc = "" +
@@ -418,14 +490,18 @@ const file_stored_proto_rawDesc = "" +
 	"\aproject\x18\x15 \x01(\tR\aproject\x124\n" +
 	"\tpublisher\x18\x14 \x01(\v2\x16.slimfaas.v1.PublisherR\tpublisher\x12\x1f\n" +
 	"\vno_callback\x18\x16 \x01(\bR\n" +
-	"noCallback\"\x90\x02\n" +
+	"noCallback\"\xc0\x02\n" +
 	"\tPublisher\x12\x1a\n" +
 	"\bexternal\x18\x01 \x01(\bR\bexternal\x125\n" +
 	"\vcredentials\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\vcredentials\x123\n" +
 	"\x15credentials_namespace\x18\x03 \x01(\tR\x14credentialsNamespace\x128\n" +
 	"\x18subscribed_by_annotation\x18\x04 \x01(\bR\x16subscribedByAnnotation\x12\x1c\n" +
 	"\tforwarded\x18\x05 \x01(\bR\tforwarded\x12#\n" +
-	"\rdelivery_mode\x18\x06 \x01(\tR\fdeliveryMode\"\x83\x01\n" +
+	"\rdelivery_mode\x18\x06 \x01(\tR\fdeliveryMode\x12.\n" +
+	"\x04keys\x18\a \x01(\v2\x1a.slimfaas.v1.PublisherKeysR\x04keys\"Q\n" +
+	"\rPublisherKeys\x12\x16\n" +
+	"\x06holder\x18\x01 \x01(\tR\x06holder\x12(\n" +
+	"\x10uses_any_address\x18\x02 \x01(\bR\x0eusesAnyAddress\"\x83\x01\n" +
 	"\fStoredAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12-\n" +
 	"\aheaders\x18\x02 \x03(\v2\x13.slimfaas.v1.HeaderR\aheaders\x12\x12\n" +
@@ -433,11 +509,13 @@ const file_stored_proto_rawDesc = "" +
 	"\aomitted\x18\x04 \x01(\tR\aomitted\"4\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
-	"\x06values\x18\x02 \x03(\tR\x06values\"`\n" +
+	"\x06values\x18\x02 \x03(\tR\x06values\"\x7f\n" +
 	"\x0eCallAttributes\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aprivate\x18\x02 \x01(\bR\aprivate\x12 \n" +
-	"\vcredentials\x18\x03 \x01(\fR\vcredentialsB6Z-github.com/slimfaas/slimfaas/shared/wire;wire\x92\x03\x04\b\x02 \x03b\beditionsp\xe8\a"
+	"\vcredentials\x18\x03 \x01(\fR\vcredentials\x12\x1d\n" +
+	"\n" +
+	"is_webhook\x18\x04 \x01(\bR\tisWebhookB6Z-github.com/slimfaas/slimfaas/shared/wire;wire\x92\x03\x04\b\x02 \x03b\beditionsp\xe8\a"
 
 var (
 	file_stored_proto_rawDescOnce sync.Once
@@ -451,24 +529,26 @@ func file_stored_proto_rawDescGZIP() []byte {
 	return file_stored_proto_rawDescData
 }
 
-var file_stored_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_stored_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_stored_proto_goTypes = []any{
 	(*StoredRequest)(nil),  // 0: slimfaas.v1.StoredRequest
 	(*Publisher)(nil),      // 1: slimfaas.v1.Publisher
-	(*StoredAnswer)(nil),   // 2: slimfaas.v1.StoredAnswer
-	(*Header)(nil),         // 3: slimfaas.v1.Header
-	(*CallAttributes)(nil), // 4: slimfaas.v1.CallAttributes
+	(*PublisherKeys)(nil),  // 2: slimfaas.v1.PublisherKeys
+	(*StoredAnswer)(nil),   // 3: slimfaas.v1.StoredAnswer
+	(*Header)(nil),         // 4: slimfaas.v1.Header
+	(*CallAttributes)(nil), // 5: slimfaas.v1.CallAttributes
 }
 var file_stored_proto_depIdxs = []int32{
-	3, // 0: slimfaas.v1.StoredRequest.headers:type_name -> slimfaas.v1.Header
+	4, // 0: slimfaas.v1.StoredRequest.headers:type_name -> slimfaas.v1.Header
 	1, // 1: slimfaas.v1.StoredRequest.publisher:type_name -> slimfaas.v1.Publisher
-	3, // 2: slimfaas.v1.Publisher.credentials:type_name -> slimfaas.v1.Header
-	3, // 3: slimfaas.v1.StoredAnswer.headers:type_name -> slimfaas.v1.Header
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	4, // 2: slimfaas.v1.Publisher.credentials:type_name -> slimfaas.v1.Header
+	2, // 3: slimfaas.v1.Publisher.keys:type_name -> slimfaas.v1.PublisherKeys
+	4, // 4: slimfaas.v1.StoredAnswer.headers:type_name -> slimfaas.v1.Header
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_stored_proto_init() }
@@ -482,7 +562,7 @@ func file_stored_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_stored_proto_rawDesc), len(file_stored_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

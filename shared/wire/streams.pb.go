@@ -46,6 +46,9 @@ type StreamCommand struct {
 	Version uint32                  `protobuf:"varint,14,opt,name=version,proto3" json:"version,omitempty"` // selects the rules that apply; 0 stands for 1
 	// sequence_floor is that of a leader that was restored from a backup. Streams that are older start a new era.
 	SequenceFloor uint64 `protobuf:"varint,15,opt,name=sequence_floor,json=sequenceFloor,proto3" json:"sequence_floor,omitempty"`
+	// skip_ends has the number of the last message that skip may drop, by the generation of its stream. From version 7
+	// on, skip leaves other streams alone.
+	SkipEnds      map[string]uint64 `protobuf:"bytes,16,rep,name=skip_ends,json=skipEnds,proto3" json:"skip_ends,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +207,13 @@ func (x *StreamCommand) GetSequenceFloor() uint64 {
 		return x.SequenceFloor
 	}
 	return 0
+}
+
+func (x *StreamCommand) GetSkipEnds() map[string]uint64 {
+	if x != nil {
+		return x.SkipEnds
+	}
+	return nil
 }
 
 type isStreamCommand_Command interface {
@@ -931,7 +941,7 @@ var File_streams_proto protoreflect.FileDescriptor
 
 const file_streams_proto_rawDesc = "" +
 	"\n" +
-	"\rstreams.proto\x12\vslimfaas.v1\"\xa3\x04\n" +
+	"\rstreams.proto\x12\vslimfaas.v1\"\xa7\x05\n" +
 	"\rStreamCommand\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1e\n" +
 	"\n" +
@@ -951,7 +961,11 @@ const file_streams_proto_rawDesc = "" +
 	"\rsweep_unix_ms\x18\f \x01(\x03H\x00R\vsweepUnixMs\x12\x14\n" +
 	"\x04skip\x18\r \x01(\x04H\x00R\x04skip\x12\x18\n" +
 	"\aversion\x18\x0e \x01(\rR\aversion\x12%\n" +
-	"\x0esequence_floor\x18\x0f \x01(\x04R\rsequenceFloorB\t\n" +
+	"\x0esequence_floor\x18\x0f \x01(\x04R\rsequenceFloor\x12E\n" +
+	"\tskip_ends\x18\x10 \x03(\v2(.slimfaas.v1.StreamCommand.SkipEndsEntryR\bskipEnds\x1a;\n" +
+	"\rSkipEndsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\t\n" +
 	"\acommand\"\xae\x03\n" +
 	"\fStreamAppend\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1b\n" +
@@ -1043,7 +1057,7 @@ func file_streams_proto_rawDescGZIP() []byte {
 	return file_streams_proto_rawDescData
 }
 
-var file_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_streams_proto_goTypes = []any{
 	(*StreamCommand)(nil),            // 0: slimfaas.v1.StreamCommand
 	(*StreamAppend)(nil),             // 1: slimfaas.v1.StreamAppend
@@ -1052,18 +1066,20 @@ var file_streams_proto_goTypes = []any{
 	(*StreamRecord)(nil),             // 4: slimfaas.v1.StreamRecord
 	(*StreamEra)(nil),                // 5: slimfaas.v1.StreamEra
 	(*StreamSubscriptionRecord)(nil), // 6: slimfaas.v1.StreamSubscriptionRecord
+	nil,                              // 7: slimfaas.v1.StreamCommand.SkipEndsEntry
 }
 var file_streams_proto_depIdxs = []int32{
 	1, // 0: slimfaas.v1.StreamCommand.append:type_name -> slimfaas.v1.StreamAppend
 	2, // 1: slimfaas.v1.StreamCommand.subscribe:type_name -> slimfaas.v1.StreamSubscribe
 	3, // 2: slimfaas.v1.StreamCommand.replay:type_name -> slimfaas.v1.StreamRewind
-	5, // 3: slimfaas.v1.StreamRecord.eras:type_name -> slimfaas.v1.StreamEra
-	2, // 4: slimfaas.v1.StreamSubscriptionRecord.settings:type_name -> slimfaas.v1.StreamSubscribe
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	7, // 3: slimfaas.v1.StreamCommand.skip_ends:type_name -> slimfaas.v1.StreamCommand.SkipEndsEntry
+	5, // 4: slimfaas.v1.StreamRecord.eras:type_name -> slimfaas.v1.StreamEra
+	2, // 5: slimfaas.v1.StreamSubscriptionRecord.settings:type_name -> slimfaas.v1.StreamSubscribe
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_streams_proto_init() }
@@ -1087,7 +1103,7 @@ func file_streams_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_streams_proto_rawDesc), len(file_streams_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
