@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"net"
 	"net/http"
 	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/shared/util/hostdial"
 	"github.com/slimfaas/slimfaas/shared/util/socket"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
@@ -50,7 +50,7 @@ func NewClusterClient(
 	}
 	transport := &http.Transport{
 		Protocols:   &protocols,
-		DialContext: (&socket.Dialer{Dialer: net.Dialer{Timeout: clientDialTimeout}}).DialContext,
+		DialContext: (&hostdial.Dialer{Timeout: clientDialTimeout}).DialContext,
 		// Cloned because the transport adds HTTP/2 settings to it.
 		TLSClientConfig:     tlsConfig.Clone(),
 		TLSHandshakeTimeout: clientDialTimeout + clientPingInterval,

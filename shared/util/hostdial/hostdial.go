@@ -2,11 +2,15 @@
 //
 // A net.Dialer with a short timeout never connects if DNS takes longer than that, or if a name's first address is
 // silent. With a long one, a lost DNS query or a dead server keeps the client from the other servers.
+//
+// While DNS is slow or fails, a dial uses the addresses that it gave last. They may belong to another server by then,
+// which the caller's handshake must notice.
 package hostdial
 
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -28,12 +32,22 @@ type Dialer struct {
 	Shuffle bool
 
 	lookupHost func(context.Context, string) ([]string, error) // nil means the default resolver
-	latest     sync.Map                                        // the last lookupResult of each host
+	latest     sync.Map                                        // the last lookupResult that it has used for each host
 }
+
+// answers holds the last lookupResult of each host for which DNS has given addresses or "no such host". All dialers
+// share it, because one of them may need a host for the first time during an outage.
+var answers sync.Map
 
 type lookupResult struct {
 	ips []string
 	err error
+}
+
+// isAnswer reports whether DNS has said which addresses the host has, or that it has none.
+func (r lookupResult) isAnswer() bool {
+	failure, isDNSError := errors.AsType[*net.DNSError](r.err)
+	return r.err == nil || (isDNSError && failure.IsNotFound)
 }
 
 // DialContext connects to the first of a host's addresses that responds within its share of the timeout.
@@ -46,6 +60,7 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if result.err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: result.err}
 	}
+	d.latest.Store(host, result)
 	ips := slices.Clone(result.ips)
 	if d.Shuffle {
 		rand.Shuffle(len(ips), func(i, j int) { ips[i], ips[j] = ips[j], ips[i] })
@@ -74,7 +89,8 @@ func (d *Dialer) HasSeveralAddresses() (found bool) {
 	return found
 }
 
-// resolve looks up a host. A slow lookup continues for the benefit of later dials, while this one uses the last result.
+// resolve looks up a host. If that fails or is slow, it returns the last answer. A slow lookup continues for the
+// benefit of later dials.
 func (d *Dialer) resolve(ctx context.Context, host string) lookupResult {
 	if host == "" || net.ParseIP(host) != nil {
 		return lookupResult{ips: []string{host}}
@@ -91,18 +107,21 @@ func (d *Dialer) resolve(ctx context.Context, host string) lookupResult {
 		if err == nil && len(ips) == 0 {
 			err = &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 		}
-		d.latest.Store(host, lookupResult{ips, err})
-		done <- lookupResult{ips, err}
+		result := lookupResult{ips, err}
+		if result.isAnswer() {
+			answers.Store(host, result)
+		}
+		done <- result
 	}()
+	result := lookupResult{err: &net.DNSError{Err: "no response yet", Name: host, IsTimeout: true}}
 	select {
-	case result := <-done:
-		return result
+	case result = <-done:
 	case <-ctx.Done():
 		return lookupResult{err: ctx.Err()}
 	case <-time.After(d.Timeout):
 	}
-	if result, ok := d.latest.Load(host); ok {
-		return result.(lookupResult)
+	if last, ok := answers.Load(host); ok && !result.isAnswer() {
+		return last.(lookupResult)
 	}
-	return lookupResult{err: &net.DNSError{Err: "no response yet", Name: host, IsTimeout: true}}
+	return result
 }

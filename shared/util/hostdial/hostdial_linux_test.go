@@ -2,6 +2,7 @@ package hostdial
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net"
 	"testing"
@@ -52,9 +53,10 @@ func TestSlowLookupServesLaterDials(t *testing.T) {
 			return []string{"127.0.0.1"}, ctx.Err()
 		},
 	}
-	expectTimeout(t, d, "queue:"+port)
+	address := rand.Text() + ":" + port // all dialers share the answers for a name
+	expectTimeout(t, d, address)
 	respond <- struct{}{}
-	expectConnection(t, d, "queue:"+port)
+	expectConnection(t, d, address)
 }
 
 func TestSilentFirstAddressIsSkipped(t *testing.T) {
@@ -71,4 +73,40 @@ func TestSilentFirstAddressIsSkipped(t *testing.T) {
 	}
 	expectTimeout(t, d, silent.Addr().String())
 	expectConnection(t, d, "queue:"+port)
+}
+
+func TestLastAddressesOutlastOutageButNotRemoval(t *testing.T) {
+	t.Parallel()
+	address := rand.Text() + ":" + listen(t, "127.0.0.1:0")
+	outage := &net.DNSError{Err: "connection refused", IsTemporary: true}
+	removal := &net.DNSError{Err: "no such host", IsNotFound: true}
+	for _, step := range []struct {
+		name         string
+		lookupErr    error
+		wantConnects bool
+	}{
+		{"an outage before the first answer", outage, false},
+		{"an answer", nil, true},
+		{"an outage", outage, true},
+		{"it goes on", outage, true},
+		{"no such host", removal, false},
+		{"an outage after that", outage, false},
+	} {
+		d := &Dialer{ // a new one, which has never dialed
+			Timeout: time.Minute,
+			lookupHost: func(context.Context, string) ([]string, error) {
+				if step.lookupErr != nil {
+					return nil, step.lookupErr
+				}
+				return []string{"127.0.0.1"}, nil
+			},
+		}
+		conn, err := d.DialContext(t.Context(), "tcp", address)
+		if (err == nil) != step.wantConnects {
+			t.Errorf("%s: DialContext() = %v, want a connection: %t", step.name, err, step.wantConnects)
+		}
+		if err == nil {
+			_ = conn.Close()
+		}
+	}
 }
