@@ -344,9 +344,12 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 }
 
 // readyThreshold returns how many ready replicas f needs before its dependents may start: its start count,
-// unless it is meant to have fewer.
+// unless it is meant to have fewer. One with a ReplicasMin above 0 serves with that many while it adds the others.
 func (ev *Evaluator) readyThreshold(f *Function) int {
 	threshold := f.Spec.ActiveReplicas()
+	if f.Spec.ReplicasMin > 0 {
+		threshold = f.Spec.ReplicasMin
+	}
 	if f.ExternallyManaged {
 		threshold = 1
 	}

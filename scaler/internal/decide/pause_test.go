@@ -119,3 +119,21 @@ func TestKeepAwakeWaitsForDependenciesOnlyInFirstStage(t *testing.T) {
 		}
 	}
 }
+
+func TestDependentWaitsOnlyForMinimumOfWarmDependency(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ minimum, ready, want int }{{1, 1, 1}, {2, 1, 0}, {2, 2, 1}, {0, 2, 0}, {0, 3, 1}} {
+		api := newFunction("api", func(f *decide.Function) {
+			f.Spec.ReplicasMin, f.Spec.ReplicasAtStart = c.minimum, 3
+			f.DesiredReplicas, f.ReadyReplicas = 3, c.ready
+		})
+		web := newFunction("web", func(f *decide.Function) {
+			f.Spec.DependsOn = []string{"api"}
+			f.AsyncCalls.Queued = 1
+		})
+		if d := decide.NewEvaluator(noon, []*decide.Function{web, api}).Decide(web); d.Replicas != c.want {
+			t.Errorf("with ReplicasMin %d and %d of 3 ready, Replicas of web = %d (%s), want %d",
+				c.minimum, c.ready, d.Replicas, d.Reason, c.want)
+		}
+	}
+}
