@@ -3,10 +3,12 @@ package proxy_test
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/http/httptrace"
 	"net/textproto"
 	"slices"
@@ -210,5 +212,40 @@ func TestH2CLeavesUpgradesOnHTTP1(t *testing.T) {
 		"GET /function/fib/ HTTP/1.1\r\nHost: edge\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	if want := "HTTP/1.1 websocket"; got != want {
 		t.Errorf("the function saw %q, want %q", got, want)
+	}
+}
+
+func TestH2CLearnsFromLostPost(t *testing.T) {
+	t.Parallel()
+	type connKey struct{}
+	type connState struct {
+		net.Conn
+		requests int
+	}
+	// The server closes each connection just as its second request arrives, as after an idle timeout.
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		conn := r.Context().Value(connKey{}).(*connState)
+		if conn.requests++; conn.requests > 1 {
+			_ = conn.Close()
+		}
+	}))
+	server.Config.Protocols = new(http.Protocols)
+	server.Config.Protocols.SetUnencryptedHTTP2(true)
+	server.Config.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
+		return context.WithValue(ctx, connKey{}, &connState{Conn: c})
+	}
+	server.Start()
+	t.Cleanup(server.Close)
+	p := startH2CProxy(t, server.Listener.Addr().String())
+	request := "POST /function/fib/ HTTP/1.1\r\nHost: edge\r\nContent-Length: 50000\r\n\r\n" + strings.Repeat("x", 50000)
+	var statuses []int
+	for range 6 {
+		resp, _ := p.sendRaw(t, http.MethodPost, request)
+		statuses = append(statuses, resp.StatusCode)
+		p.waitForIdle(t)
+	}
+	if want := []int{200, 502, 200, 200, 200, 200}; !slices.Equal(statuses, want) {
+		t.Errorf("statuses = %v, want %v", statuses, want)
 	}
 }

@@ -25,15 +25,17 @@ const maxInformationalResponses = 2000
 
 // http2Exchange is an Exchange on a stream of an HTTP/2 connection, which it has to itself until it ends.
 type http2Exchange struct {
-	pool      *http2Pool
-	conn      *http2Conn
-	address   string
-	ctx       context.Context // done once the exchange has ended
-	cancel    context.CancelCauseFunc
-	endOnce   sync.Once
-	deadline  *time.Timer    // nil until the first is set
-	bodyPipe  *io.PipeWriter // nil unless the body is streamed
-	firstByte chan struct{}  // closed when the first header of a response has arrived
+	pool        *Pool
+	conn        *http2Conn
+	address     string
+	ctx         context.Context // done once the exchange has ended
+	cancel      context.CancelCauseFunc
+	endOnce     sync.Once
+	deadline    *time.Timer    // nil until the first is set
+	bodyPipe    *io.PipeWriter // nil unless the body is streamed
+	firstByte   chan struct{}  // closed when the first header of a response has arrived
+	wasReused   bool           // the connection has had an earlier request
+	isSingleUse bool           // the address is unreliable, so the next such request would not use the connection
 
 	written  chan struct{} // closed when net/http has stopped writing the request, or has not begun to
 	writeErr error         // valid once written is closed
@@ -49,18 +51,25 @@ type http2Exchange struct {
 // OpenH2C implements Transport.
 func (p *Pool) OpenH2C(ctx context.Context, address string, reuse ReusePolicy) (Exchange, error) {
 	x := &http2Exchange{
-		pool:          p.http2,
+		pool:          p,
 		address:       address,
 		firstByte:     make(chan struct{}),
 		written:       make(chan struct{}),
 		informational: make(chan *http.Response),
 		responded:     make(chan struct{}),
 	}
+	p.mu.Lock()
+	x.isSingleUse = p.forbidsReuseLocked(address, reuse)
+	p.mu.Unlock()
+	if x.isSingleUse {
+		reuse = ReuseNever
+	}
 	var err error
 	x.conn, err = p.http2.acquire(ctx, borrower{client: x, replica: address}, reuse)
 	if err != nil {
 		return nil, err
 	}
+	x.wasReused = x.conn.wasUsed.Swap(true)
 	x.ctx, x.cancel = context.WithCancelCause(context.Background())
 	return x, nil
 }
@@ -171,7 +180,11 @@ func (x *http2Exchange) ReadResponse(on1xx func(*http.Response)) (*http.Response
 	}
 	switch {
 	case x.err != nil:
-		return nil, fmt.Errorf("reading the response: %w", x.explainError())
+		err := x.explainError()
+		if x.wasReused && !x.hasLogin && (IsRefusal(err) || ClosedBeforeResponse(x, err)) {
+			x.pool.markUnreliable(x.address)
+		}
+		return nil, fmt.Errorf("reading the response: %w", err)
 	case x.response.StatusCode < 200 || x.response.StatusCode > 999:
 		return nil, fmt.Errorf("reading the response: status %d: %w", x.response.StatusCode, ErrInvalidResponse)
 	case x.response.StatusCode == http.StatusNoContent, x.response.StatusCode == http.StatusNotModified:
@@ -233,6 +246,6 @@ func (x *http2Exchange) end(cause error) {
 		if mayReuse {
 			_ = x.responseBody.Close() // gives the window of its unread bytes back to the connection
 		}
-		x.pool.release(x.conn, mayReuse)
+		x.pool.http2.release(x.conn, mayReuse && !x.isSingleUse)
 	})
 }

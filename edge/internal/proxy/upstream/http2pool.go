@@ -45,6 +45,7 @@ type http2Conn struct {
 	markClosed  context.CancelCauseFunc
 	// speaksOtherProtocol is set if the replica's first bytes are no SETTINGS frame.
 	speaksOtherProtocol atomic.Bool
+	wasUsed             atomic.Bool // by an http2Exchange
 
 	// These are guarded by http2Pool.mu.
 	borrower  borrower
