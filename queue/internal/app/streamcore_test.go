@@ -176,7 +176,7 @@ func TestBulkCancelKeepsMessagesPublishedAfterCount(t *testing.T) {
 		for range count {
 			c.appendToStream(newOrder(t, "counted"))
 		}
-		counted := c.countCalls("billing", "Queued", stream.MaxQueuedDeliveries)
+		counted := c.countCalls("billing", "Queued", count)
 		for range later {
 			c.appendToStream(newOrder(t, "later"))
 		}
@@ -184,6 +184,40 @@ func TestBulkCancelKeepsMessagesPublishedAfterCount(t *testing.T) {
 		c.awaitOrders("the later messages are left", func(_ stream.Info, subs []stream.Subscription) bool {
 			return subs[0].Lag == later
 		})
+	})
+}
+
+// The counted messages become calls while the operator decides, and one stream's newer messages stand before the
+// other's counted ones.
+func TestBulkCancelTouchesWhatItCounted(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		c := newCluster(t, 1, allowStreams)
+		c.putFunction("billing", func(s *function.Specification) {
+			subscribeToOrders(3600, 1000)(s)
+			refunds := s.SubscribeStreams[0]
+			refunds.Name = "refunds"
+			s.SubscribeStreams = append(s.SubscribeStreams, refunds)
+		})
+		c.awaitSubscribers("billing")
+		publishToBoth := func(n int) {
+			for range n {
+				c.appendToStream(newOrder(t, "order"))
+				refund := newOrder(t, "refund")
+				refund.Stream = "refunds"
+				c.appendToStream(refund)
+			}
+		}
+		const count, later, cancelledSingly = stream.MaxQueuedDeliveries + 10, 5, 3
+		publishToBoth(count)
+		counted := c.countCalls("billing", "Queued", 2*count)
+		c.countCalls("billing", "Retrying", 0)
+		publishToBoth(later)
+		for _, call := range c.listCalls("billing", "")[:cancelledSingly] {
+			id, _ := callid.ParseElementID(call.ID)
+			c.submit(c.clientAs("edge", c.waitForLeader()), &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: id[:]}}})
+		}
+		c.cancelCalls("billing", counted, 2*count-cancelledSingly)
+		c.countCalls("billing", "Queued", 2*later)
 	})
 }
 

@@ -105,7 +105,7 @@ func (l leaderAPI) CancelWaiting(
 		}
 		var batch []fsm.Call
 		limit := min(remainingCalls, cancelBatchSize)
-		var maxMessages uint64
+		var backlog stream.Backlog
 		l.config.Node.View(func(m *fsm.Machine) {
 			if isFirstBatch {
 				cursorCall, ok := m.Call(cursorID)
@@ -115,7 +115,7 @@ func (l leaderAPI) CancelWaiting(
 				}
 				selection.Function = l.config.Names.StoredNameFromPublic(m, function)
 				selection.AfterSeq = cursorCall.Seq
-				selection.Among, maxMessages, selectErr = l.counts.cancellable(m, selection, token)
+				selection.Among, backlog, selectErr = l.counts.cancellable(m, selection, token)
 				if selectErr != nil {
 					return
 				}
@@ -124,12 +124,11 @@ func (l leaderAPI) CancelWaiting(
 		})
 		// The rest of a subscriber's backlog goes first, or it would take the place of the cancelled calls. The calls
 		// follow in the next batch.
-		if isFirstBatch && selectErr == nil && slices.Contains(selection.States, fsm.Queued) {
-			processed, err = l.config.Streams.Skip(ctx, selection.Function, min(maxMessages, uint64(remainingCalls-len(batch))))
-			if err != nil || processed > 0 {
-				remainingCalls -= int(processed)
-				return processed, remainingCalls > 0, err
-			}
+		if backlog.Count > 0 && slices.Contains(selection.States, fsm.Queued) {
+			processed, err = l.config.Streams.Skip(ctx, backlog, uint64(remainingCalls-len(batch)))
+			remainingCalls -= int(processed)
+			l.config.Node.View(func(m *fsm.Machine) { selection.Among = withCallsOf(m, backlog, selection.Among) })
+			return processed, remainingCalls > 0, err
 		}
 		if len(batch) == 0 {
 			return 0, false, nil
@@ -154,6 +153,18 @@ func (l leaderAPI) CancelWaiting(
 	return count, cmp.Or(err, selectErr)
 }
 
+// withCallsOf returns the sorted sequence numbers of seqs, and of the calls that the messages of a backlog have become.
+func withCallsOf(m *fsm.Machine, backlog stream.Backlog, seqs []uint64) []uint64 {
+	all := append([]uint64{}, seqs...) // never nil, which would select every call
+	for _, id := range fsm.StateOf[*stream.State](m).CallsOf(backlog) {
+		if c, ok := m.Call(id); ok {
+			all = append(all, c.Seq)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
 // onlyWaiting limits a selection without states to the calls that can be cancelled.
 func onlyWaiting(selection fsm.Selection) fsm.Selection {
 	if selection.States == nil {
@@ -162,20 +173,28 @@ func onlyWaiting(selection fsm.Selection) fsm.Selection {
 	return selection
 }
 
-// CountWaiting counts the calls that CancelWaiting would cancel now, and returns a token that stands for them.
+// CountWaiting counts the calls and stream messages that CancelWaiting would cancel now, and returns a token that
+// stands for them.
 func (l leaderAPI) CountWaiting(ctx context.Context, selection fsm.Selection) (httpapi.Count, error) {
 	counted := &countedCalls{token: rand.Text()}
 	err := l.ReadState(ctx, func(m *fsm.Machine) {
 		selection.Function = l.config.Names.StoredNameFromPublic(m, selection.Function)
 		counted.function = selection.Function
-		counted.seqs = m.SelectSeqs(onlyWaiting(selection))
-		counted.streamEnds = fsm.StateOf[*stream.State](m).EndsFor(selection.Function)
+		counted.seqs, counted.backlog = selectWaiting(m, onlyWaiting(selection))
 	})
 	if err != nil {
 		return httpapi.Count{}, err
 	}
 	l.counts.add(counted)
-	return httpapi.Count{Calls: uint64(len(counted.seqs)), Token: counted.token}, nil
+	return httpapi.Count{Calls: uint64(len(counted.seqs)) + counted.backlog.Count, Token: counted.token}, nil
+}
+
+// selectWaiting returns the calls that match now. Stream messages that are not calls yet count as queued.
+func selectWaiting(m *fsm.Machine, selection fsm.Selection) (seqs []uint64, backlog stream.Backlog) {
+	if slices.Contains(selection.States, fsm.Queued) {
+		backlog = fsm.StateOf[*stream.State](m).BacklogOf(selection.Function)
+	}
+	return m.SelectSeqs(selection), backlog
 }
 
 // countedCalls is what waited for a function when an operator asked. The state does not record since when a call has
@@ -183,7 +202,7 @@ func (l leaderAPI) CountWaiting(ctx context.Context, selection fsm.Selection) (h
 type countedCalls struct {
 	token, function string
 	seqs            []uint64
-	streamEnds      stream.Ends
+	backlog         stream.Backlog
 }
 
 // recentCounts holds the last maxCounts results of CountWaiting, each for countTTL. They are not replicated.
@@ -204,22 +223,23 @@ func (r *recentCounts) add(counted *countedCalls) {
 	})
 }
 
-// cancellable returns the calls that were counted under token, and how many stream messages are as old as that count.
-// Without a token, it returns what matches now.
+// cancellable returns the calls and stream messages that were counted under token. Without a token, it returns what
+// matches now.
 func (r *recentCounts) cancellable(
 	m *fsm.Machine, selection fsm.Selection, token string,
-) (seqs []uint64, maxMessages uint64, err error) {
+) (seqs []uint64, backlog stream.Backlog, err error) {
 	if token == "" {
-		return m.SelectSeqs(selection), math.MaxUint64, nil
+		seqs, backlog = selectWaiting(m, selection)
+		return seqs, backlog, nil
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, c := range r.all {
 		if c.token == token && c.function == selection.Function {
-			return c.seqs, fsm.StateOf[*stream.State](m).SkippableUpTo(c.function, c.streamEnds), nil
+			return c.seqs, c.backlog, nil
 		}
 	}
-	return nil, 0, httpapi.ErrUnknownCount
+	return nil, stream.Backlog{}, httpapi.ErrUnknownCount
 }
 
 // runInBatches calls runBatch until it reports no more work, and returns the sum of its counts. If a batch

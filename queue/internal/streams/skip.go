@@ -8,18 +8,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Skip drops up to limit of the messages that wait for a function and are not calls yet, and returns their number.
-func (s *Service) Skip(ctx context.Context, storedName string, limit uint64) (uint64, error) {
-	var hasBacklog bool
-	s.config.Node.View(func(m *fsm.Machine) { hasBacklog = fsm.StateOf[*stream.State](m).HasBacklog(storedName) })
-	if !hasBacklog || limit == 0 {
+// Skip drops up to limit of those messages of a backlog that are still not calls, and returns their number.
+//
+// While a node lacks stream.Version7, only a count bounds the command. It then drops a newer message for each one that
+// becomes a call before the command is applied.
+func (s *Service) Skip(ctx context.Context, backlog stream.Backlog, limit uint64) (uint64, error) {
+	command := &wire.StreamCommand{Version: stream.Version2, Function: backlog.Function}
+	if s.config.Node.KindVersion(stream.Kind.Name) >= stream.Version7 {
+		command.Version = stream.Version7
+	}
+	s.config.Node.View(func(m *fsm.Machine) {
+		if state := fsm.StateOf[*stream.State](m); command.GetVersion() == stream.Version7 {
+			command.SkipEnds = state.SkipEnds(backlog)
+		} else {
+			limit = min(limit, state.SkippableOf(backlog))
+		}
+	})
+	if limit == 0 {
 		return 0, nil
 	}
-	results, err := s.propose(ctx, &wire.StreamCommand{
-		Version:  stream.Version2,
-		Function: storedName,
-		Command:  &wire.StreamCommand_Skip{Skip: limit},
-	})
+	command.Command = &wire.StreamCommand_Skip{Skip: min(limit, backlog.Count)}
+	results, err := s.propose(ctx, command)
 	if err != nil {
 		return 0, err
 	}

@@ -273,7 +273,8 @@ headers:
   SlimFaas-Asleep: "`true` if the edge responded to an uptime monitor on behalf of a sleeping function."
   SlimFaas-Call-State: For a duplicate, the state of the first call, or `Unknown` if it is no longer available.
   SlimFaas-Detail: The rule that an invalid ID violates.
-  SlimFaas-Count: With `count=true`, the number of calls on all pages.
+  SlimFaas-Count: >-
+    With `count=true`, the number of calls on all pages. Queued calls include the stream messages that are not listed yet.
   SlimFaas-Counted: With `count=true`, the value for the `counted` parameter of a request that changes these calls.
   SlimFaas-Duplicate: "`true` if the request repeated an `Idempotency-Key`, so that nothing new was stored."
   SlimFaas-Element-Id: The ID of the async call or job run.

@@ -255,29 +255,73 @@ func (s *State) HasBacklog(function string) bool {
 	})
 }
 
-// Ends holds the number of each stream's last message at one time.
-type Ends map[Generation]uint64
+// A Backlog names the messages that waited for a function at one time, and were not calls yet.
+type Backlog struct {
+	Function string
+	Count    uint64
+	spans    map[Generation]span
+}
 
-// EndsFor returns the current ends of the streams to which a function subscribes.
-func (s *State) EndsFor(function string) Ends {
-	ends := Ends{}
+// A span is a range of message numbers, including both ends.
+type span struct{ first, last uint64 }
+
+// BacklogOf returns the current backlog of a function.
+func (s *State) BacklogOf(function string) Backlog {
+	backlog := Backlog{Function: function, spans: map[Generation]span{}}
 	for _, stream := range s.all {
-		if sub, _ := stream.findSubscription(function); sub != nil {
-			ends[stream.generation] = stream.record.GetLast()
+		sub, _ := stream.findSubscription(function)
+		if sub == nil || sub.record.GetNext() > stream.record.GetLast() {
+			continue
+		}
+		backlog.spans[stream.generation] = span{sub.record.GetNext(), stream.record.GetLast()}
+		for number := sub.record.GetNext(); number <= stream.record.GetLast(); number++ {
+			if s.isAddressedTo(stream.message(number), sub) {
+				backlog.Count++
+			}
+		}
+	}
+	return backlog
+}
+
+// SkipEnds returns the ends of a skip command that drops what is left of a backlog. It leaves out a stream that has
+// been replayed from an earlier message since.
+func (s *State) SkipEnds(backlog Backlog) map[string]uint64 {
+	ends := map[string]uint64{}
+	for _, stream := range s.all {
+		sub, _ := stream.findSubscription(backlog.Function)
+		if span, ok := backlog.spans[stream.generation]; ok && sub != nil && sub.record.GetNext() >= span.first {
+			ends[stream.generation.String()] = span.last
 		}
 	}
 	return ends
 }
 
-// SkippableUpTo returns how many of a function's messages a skip command can drop before it reaches one that was
-// published after ends.
-func (s *State) SkippableUpTo(function string, ends Ends) (count uint64) {
+// CallsOf returns the IDs of the calls that the messages of a backlog have become.
+func (s *State) CallsOf(backlog Backlog) (ids []raftcmd.ID) {
 	for _, stream := range s.all {
-		sub, _ := stream.findSubscription(function)
+		sub, _ := stream.findSubscription(backlog.Function)
 		if sub == nil {
 			continue
 		}
-		end := ends[stream.generation]
+		span := backlog.spans[stream.generation]
+		for number, d := range sub.deliveries {
+			if number >= span.first && number <= span.last {
+				ids = append(ids, d.id)
+			}
+		}
+	}
+	return ids
+}
+
+// SkippableOf returns how many messages a skip command before Version7 can drop before it reaches one that is newer
+// than a backlog.
+func (s *State) SkippableOf(backlog Backlog) (count uint64) {
+	for _, stream := range s.all {
+		sub, _ := stream.findSubscription(backlog.Function)
+		if sub == nil {
+			continue
+		}
+		end := backlog.spans[stream.generation].last
 		for number := sub.record.GetNext(); number <= stream.record.GetLast(); number++ {
 			if !s.isAddressedTo(stream.message(number), sub) {
 				continue

@@ -70,14 +70,18 @@ func (a applier) replay(stream *Stream, command *wire.StreamCommand) fsm.Result 
 	return fsm.Result{}
 }
 
-// skip advances a function's subscriptions past up to limit messages that are not calls yet, and counts them.
-func (a applier) skip(function string, limit uint64) (result fsm.Result) {
+// skip advances a function's subscriptions past messages that are not calls yet, and counts them.
+func (a applier) skip(command *wire.StreamCommand) (result fsm.Result) {
 	for _, stream := range a.all {
-		sub, _ := stream.findSubscription(function)
+		sub, _ := stream.findSubscription(command.GetFunction())
 		if sub == nil {
 			continue
 		}
-		for ; result.Count < limit && sub.record.GetNext() <= stream.record.GetLast(); sub.record.Next++ {
+		end := stream.record.GetLast()
+		if command.GetVersion() >= Version7 {
+			end = min(end, command.GetSkipEnds()[stream.generation.String()])
+		}
+		for ; result.Count < command.GetSkip() && sub.record.GetNext() <= end; sub.record.Next++ {
 			if a.isAddressedTo(stream.message(sub.record.GetNext()), sub) {
 				result.Count++
 			}

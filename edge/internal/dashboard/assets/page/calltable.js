@@ -240,11 +240,10 @@ class WaitingCallActions extends BulkAction {
     const noun = `${state.toLowerCase()} call`;
     const which = (n) =>
       (hasPages ? `the ${noun}s of ${name} on all pages (${n} in all)` : `${pluralize(n, noun)} of ${name}`);
-    const backlog = state === "Queued" ? ", and any stream messages that it has yet to receive" : "";
     const retry = () => this.act("POST", `async-calls/retry?${new URLSearchParams({ function: name })}`,
       ({ Retried }) => (Retried ? `Retry requested for ${pluralize(Retried, "call")}.` : "No call waits for a retry."));
     const cancel = () => this.confirm({ function: name, state },
-      (n) => `Cancel ${which(n)}${backlog}? This cannot be undone.`, "Cancel calls",
+      (n) => `Cancel ${which(n)}? This cannot be undone.`, "Cancel calls",
       "DELETE", "async-calls", ({ Cancelled }) => `${pluralize(Cancelled, "call")} cancelled.`);
     return html`
       <span class="actions">
