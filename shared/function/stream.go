@@ -104,14 +104,12 @@ func (s *Specification) VisibilityOnJoining(wanted StreamSubscription, isStreamP
 
 // readStreams reads the stream annotations into spec, whose DefaultVisibility and TCPOnly must be set.
 //
-// An invalid value causes a warning and sets StreamsUnknown, which leaves the subscriptions as they are. It does not
+// An invalid value sets StreamsUnknown, which leaves the subscriptions as they are. It fails validation, but does not
 // stop the function, because deployed functions may have such a value.
 func (a annotationSet) readStreams(spec *Specification) {
 	var found diagnostics
 	annotationSet{a.values, &found}.readStreamValues(spec)
-	for _, problem := range found.allProblems() {
-		a.diag.addWarning("stream subscriptions are not updated: %s", problem)
-	}
+	a.diag.tolerate("stream subscriptions are not updated", found.allProblems()...)
 	for _, warning := range found.warnings {
 		a.diag.addWarning("%s", warning)
 	}
@@ -131,17 +129,17 @@ func (a annotationSet) readStreamValues(spec *Specification) {
 			visibility = spec.DefaultVisibility
 		}
 		mode, isModeValid := Single, true
-		if before, after, hasMode := strings.Cut(name, ":"); ok && hasMode {
+		if before, after, hasMode := strings.Cut(name, ":"); hasMode {
 			name = strings.TrimSpace(before)
 			mode, isModeValid = parseDeliveryMode(after)
 		}
 		earlier, isRepeated := spec.StreamSubscription(name)
 		switch {
 		case !ValidStreamName(name):
-			a.diag.addProblem(key, item, "stream names of %s, each optionally after Public: or Private:, "+
-				"which a mode needs, as in Public:news:BroadcastAll", StreamNameRule)
+			a.diag.addProblem(key, item, "stream names of %s, each optionally after Public: or Private:", StreamNameRule)
 		case !isModeValid:
-			a.diag.addProblem(key, item, "the mode Single, BroadcastAny or BroadcastAll after the stream's name")
+			a.diag.addProblem(key, item, "the mode Single, BroadcastAny or BroadcastAll after the stream's name, "+
+				"and only Public: or Private: before it")
 		case isRepeated && earlier.Visibility != visibility:
 			a.diag.addProblem(key, item, "one visibility for the stream %s, which is listed twice", name)
 			spec.SubscribeStreams[slices.Index(spec.SubscribeStreams, earlier)].Visibility = Private

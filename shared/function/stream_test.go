@@ -42,13 +42,26 @@ func TestStreamSubscriptions(t *testing.T) {
 	}
 }
 
+func TestModeNeedsNoVisibility(t *testing.T) {
+	spec, problems := Parse("billing", map[string]string{AnnotationSubscribeStream: "orders,prices:BroadcastAll"})
+	want := []StreamSubscription{
+		{"orders", Public, 604800, 2147483647, Single}, {"prices", Public, 604800, 2147483647, BroadcastAll},
+	}
+	if len(problems) > 0 || spec.StreamsUnknown || !slices.Equal(spec.SubscribeStreams, want) {
+		t.Errorf("SubscribeStreams = %+v with the problems %v, want %+v", spec.SubscribeStreams, problems, want)
+	}
+	if want := []string{"orders", "prices"}; !slices.Equal(spec.StreamsWithoutPrefix, want) {
+		t.Errorf("StreamsWithoutPrefix = %q, want %q", spec.StreamsWithoutPrefix, want)
+	}
+}
+
 func TestInvalidStreamAnnotationsLeaveFunctionRunning(t *testing.T) {
 	for _, c := range [][2]string{
 		{AnnotationStreamMaxAge, "tomorrow"}, {AnnotationStreamMaxAge, "0"}, {AnnotationStreamMaxAge, "-5m"},
 		{AnnotationStreamMaxLength, "0"}, {AnnotationStreamMaxLength, "many"},
 		{AnnotationSubscribeStream, ".."}, {AnnotationSubscribeStream, "a b"}, {AnnotationSubscribeStream, "Privat:a"},
 		{AnnotationSubscribeStream, "Private:"}, {AnnotationSubscribeStream, strings.Repeat("a", 257)},
-		{AnnotationSubscribeStream, "Public:a,Private:a"}, {AnnotationSubscribeStream, "a:BroadcastAll"},
+		{AnnotationSubscribeStream, "Public:a,Private:a"}, {AnnotationSubscribeStream, "orders,b:Broadcast"},
 		{AnnotationSubscribeStream, "Public:a:Broadcast"}, {AnnotationSubscribeStream, "Public:a:"},
 		{AnnotationSubscribeStream, "Private:a,Private:a:BroadcastAll"},
 	} {
@@ -61,6 +74,9 @@ func TestInvalidStreamAnnotationsLeaveFunctionRunning(t *testing.T) {
 		warnings := Warnings("billing", annotations)
 		if len(warnings) != 1 || !strings.Contains(warnings[0], c[0]+"=") || !strings.Contains(warnings[0], ": expected ") {
 			t.Errorf("Warnings() for %s=%q = %q, want one that names the annotation and what is expected", c[0], c[1], warnings)
+		}
+		if problems, _ := Review("billing", annotations); len(problems) != 1 {
+			t.Errorf("problems of Review() for %s=%q = %v, want one", c[0], c[1], problems)
 		}
 		if ambiguous, ok := spec.StreamSubscription("a"); ok && ambiguous.Visibility != Private {
 			t.Errorf("%s=%q makes the stream public", c[0], c[1])

@@ -21,7 +21,7 @@ services:
 	if err != nil {
 		t.Fatal(err)
 	}
-	const prefix = "billing: warning: stream subscriptions are not updated: "
+	const prefix = "billing: "
 	for _, want := range []string{
 		prefix + `SlimFaas/StreamMaxAge="tomorrow": expected a duration`,
 		prefix + `SlimFaas/StreamMaxLength="0": expected a whole number, at least 1`,
