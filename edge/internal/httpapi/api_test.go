@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"bufio"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -528,5 +529,42 @@ func TestStatusRoutesSupportHEAD(t *testing.T) {
 		if w := apitest.DoRequest(public, apitest.ExternalPeer, "HEAD", path); w.Code != http.StatusOK {
 			t.Errorf("HEAD %s: %d", path, w.Code)
 		}
+	}
+}
+
+func TestCredentialsHash(t *testing.T) {
+	t.Parallel()
+	hashOf := func(keyHolder string, header http.Header) string {
+		info := &httpapi.RequestInfo{}
+		info.Caller.KeyHolder = keyHolder
+		return string(info.CredentialsHash(&http.Request{Header: header}))
+	}
+	// The queue has stored the hashes of these texts.
+	for text, got := range map[string]string{
+		"cookie ":         hashOf("", http.Header{"X-Request-Token": {"a"}}),
+		"cookie a=1":      hashOf("", http.Header{"Cookie": {"a=1"}}),
+		"authorization a": hashOf("", http.Header{"Authorization": {"a"}, "Cookie": {"a=1"}}),
+		"key ci":          hashOf("ci", http.Header{"Cookie": {"a=1"}}),
+	} {
+		if want := sha256.Sum256([]byte(text)); got != string(want[:16]) {
+			t.Errorf("hash for %q = %x, want %x", text, got, want[:16])
+		}
+	}
+	seen := map[string]string{hashOf("", nil): "nothing", hashOf("ci", nil): "only the key"}
+	for _, keyHolder := range []string{"", "ci"} {
+		for _, name := range []string{"Authorization", "X-Api-Key", "Api-Key", "X-Auth-Token"} {
+			for _, user := range []string{"ann", "bob"} {
+				request := fmt.Sprintf("the key %q and %s: %s", keyHolder, name, user)
+				hash := hashOf(keyHolder, http.Header{name: {user}})
+				if other, ok := seen[hash]; ok {
+					t.Errorf("%s has the same hash as %s", request, other)
+				}
+				seen[hash] = request
+			}
+		}
+	}
+	if hashOf("", http.Header{"X-Api-Key": {"app"}, "Cookie": {"u=ann"}}) ==
+		hashOf("", http.Header{"X-Api-Key": {"app"}, "Cookie": {"u=bob"}}) {
+		t.Error("two cookies beside the same X-Api-Key have the same hash")
 	}
 }

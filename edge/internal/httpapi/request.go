@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"crypto/sha256"
+	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -38,7 +40,7 @@ type RequestInfo struct {
 	Caller access.Principal
 	// IsPreflight is true for a CORS preflight request that is forwarded to the function.
 	IsPreflight bool
-	// AcceptedStatus is the response status for an accepted async call. Zero means 202.
+	// AcceptedStatus is the response status for a call from SlimFaas/AsyncPaths, and zero for any other request.
 	AcceptedStatus int
 	// ExpectedUnavailable is true if the edge responded in place of a sleeping or starting function, as the
 	// caller or the function's configuration requested. Such a call does not count as a failure, whatever its
@@ -82,8 +84,12 @@ func (info *RequestInfo) QuotaKey() quota.Caller {
 	return quota.CallerOf(info.Caller.KeyHolder, info.Caller.Addr)
 }
 
-// CredentialsHash identifies the credentials of a request: the name of the API key's holder, or else the Authorization
-// header, or else the cookies. All requests without any have the same hash.
+// applicationKeyHeaders are the usual headers in which applications take their users' keys.
+var applicationKeyHeaders = [...]string{"X-Api-Key", "Api-Key", "X-Auth-Token"}
+
+// CredentialsHash identifies the credentials of a request: the name of the API key's holder, the Authorization header
+// and the applicationKeyHeaders. Cookies change often, so they count only without the first two. All requests without
+// any have the same hash. The queue stores these hashes, so that of a request must not change between releases.
 func (info *RequestInfo) CredentialsHash(r *http.Request) []byte {
 	var credentials string
 	switch {
@@ -94,8 +100,20 @@ func (info *RequestInfo) CredentialsHash(r *http.Request) []byte {
 	default:
 		credentials = "cookie " + strings.Join(r.Header["Cookie"], "; ")
 	}
-	sum := sha256.Sum256([]byte(credentials))
-	return sum[:16]
+	hash := sha256.New()
+	_, _ = io.WriteString(hash, credentials) // a hash never fails
+	addHeader := func(name string) {
+		if values := r.Header[name]; values != nil {
+			_, _ = fmt.Fprintf(hash, "\n%s %q", name, values) // no header has a line break
+		}
+	}
+	if info.Caller.KeyHolder != "" {
+		addHeader("Authorization") // the edge has removed its own key from it
+	}
+	for _, name := range applicationKeyHeaders {
+		addHeader(name)
+	}
+	return hash.Sum(nil)[:16]
 }
 
 // CallerID keeps the idempotency keys of different callers apart. It is a hash of the name of the API key's holder, or

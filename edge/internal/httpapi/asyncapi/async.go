@@ -187,8 +187,8 @@ func (a Routes) confirmDuplicate(
 			Title:  "Accepted for other credentials",
 			Status: http.StatusUnprocessableEntity,
 			Detail: "A call with this request and Idempotency-Key was already accepted. Do not send it again under a " +
-				"new key, or it will run twice. It keeps its result, so only a repeat with the same API key, " +
-				"Authorization or Cookie header gets its ID.",
+				"new key, or it will run twice. It keeps its result, so only a repeat with the same credentials " +
+				"gets its ID: the API key, and the headers Authorization, X-Api-Key, Api-Key, X-Auth-Token and Cookie.",
 		})
 		return false
 	}

@@ -32,7 +32,9 @@ func TestKeptResultGoesOnlyToItsCredentials(t *testing.T) {
 	}{
 		"no credentials":             {[]string{keep}, []string{keep}, 202},
 		"same token, other cookie":   {[]string{keep, alice, session}, []string{keep, alice, otherUser}, 202},
-		"same API key, other token":  {[]string{keep, ci, alice}, []string{keep, ci, bob}, 202},
+		"same API key, other token":  {[]string{keep, ci, alice}, []string{keep, ci, bob}, 422},
+		"same API key in both forms": {[]string{keep, ci}, []string{keep, "Authorization: Bearer the-key-of-the-ci"}, 202},
+		"other X-Api-Key":            {[]string{keep, "X-Api-Key: ann"}, []string{keep, "X-Api-Key: bob"}, 422},
 		"same cookie":                {[]string{keep, session}, []string{keep, session}, 202},
 		"first call keeps no result": {[]string{alice}, []string{keep, bob}, 202},
 		"other token":                {[]string{keep, alice}, []string{keep, bob}, 422},

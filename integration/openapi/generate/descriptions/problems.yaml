@@ -23,7 +23,7 @@ problems:
     statuses: [422]
     meaning: >-
       The same request with this `Idempotency-Key` was already accepted, and keeps its result for another API key,
-      `Authorization` header or cookie.
+      `Authorization`, `X-Api-Key`, `Api-Key` or `X-Auth-Token` header, or cookie.
     action: >-
       Do not send your call again under a new key, or it runs twice. If different users send the same request, let
       each use keys of their own, such as random UUIDs.
