@@ -271,6 +271,22 @@ func (s Specification) MaxTries() int { return s.Configuration.DefaultAsync.MaxT
 // MaxTries returns the maximum number of attempts of one call or event delivery.
 func (c RetryConfiguration) MaxTries() int { return 1 + len(c.TimeoutRetries) }
 
+// webhookRetries are the seconds before the further retries of a webhook.
+var webhookRetries = []int{60, 10 * 60, 60 * 60, 6 * 60 * 60, 24 * 60 * 60}
+
+// WebhookRetries returns the delays in seconds that follow TimeoutRetries for a call from SlimFaas/AsyncPaths. Its
+// sender would have retried for days, had SlimFaas not acknowledged it. The caller must not modify the result.
+func (c RetryConfiguration) WebhookRetries() []int {
+	if c.hasCustomDelays() {
+		return nil
+	}
+	return webhookRetries
+}
+
+func (c RetryConfiguration) hasCustomDelays() bool {
+	return c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, defaultRetries().TimeoutRetries)
+}
+
 // Timeout returns the time limit of one attempt.
 func (c RetryConfiguration) Timeout() time.Duration {
 	return time.Duration(c.HttpTimeout) * time.Second
@@ -301,10 +317,8 @@ const statusServiceUnavailable = 503
 // lists. Specifications written by older releases lack the flags, so a list that differs from the default
 // also counts as set.
 func (c RetryConfiguration) HasCustomRetries(status int) bool {
-	defaults := defaultRetries()
-	hasCustomDelays := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, defaults.TimeoutRetries)
-	hasCustomStatuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, defaults.HttpStatusRetries)
-	return (hasCustomDelays && status == statusServiceUnavailable) || (hasCustomStatuses && c.RetriesStatus(status))
+	hasCustomStatuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, defaultRetries().HttpStatusRetries)
+	return (c.hasCustomDelays() && status == statusServiceUnavailable) || (hasCustomStatuses && c.RetriesStatus(status))
 }
 
 // IsSuccess reports whether a response with this status means that the work was done. 304 means that there

@@ -64,6 +64,7 @@ type Collector struct {
 // backlog counts the async calls of one function by state.
 type backlog struct {
 	queued, deadLetters       uint64
+	failingWebhooks           uint64
 	running, awaitingCallback uint64    // awaitingCallback: the function responded with 202 and will report later
 	oldestDueAt               time.Time // when the oldest deliverable call began to wait; zero if there is none
 	stall                     health.Stall
@@ -198,6 +199,7 @@ func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backl
 	for _, stats := range queueStats.GetFunctions() {
 		asyncCalls := backlog{queued: stats.GetQueued() + stats.GetWaiting(), deadLetters: stats.GetDead()}
 		asyncCalls.running, asyncCalls.awaitingCallback = stats.GetRunning(), stats.GetAwaiting()
+		asyncCalls.failingWebhooks = stats.GetFailingWebhooks()
 		asyncCalls.blocked = stats.GetBlocked()
 		asyncCalls.blockedKeys = stats.GetBlockedKeys()
 		if ms := stats.GetOldestMs(); ms > 0 {

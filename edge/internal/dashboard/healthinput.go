@@ -79,6 +79,7 @@ func (c *Collector) functionHealthInput(
 		RunningAsyncCalls:  asyncCalls.running,
 		AwaitingCallback:   asyncCalls.awaitingCallback,
 		DeadLetters:        asyncCalls.deadLetters,
+		FailingWebhooks:    asyncCalls.failingWebhooks,
 		StartTimedOut:      history.CrashCause == function.CauseStartTimeout,
 		GroupHolder:        f.GroupHolder(),
 		StoppedBy:          record.GetStoppedBy(),

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -65,6 +66,7 @@ type Function struct {
 	RunningAsyncCalls uint64    // async calls in progress
 	AwaitingCallback  uint64    // async calls whose result the function has yet to report
 	DeadLetters       uint64    // async calls that failed permanently and are still stored
+	FailingWebhooks   uint64    // webhooks that have failed as often as a dead letter, and are still retried
 
 	Stall       Stall
 	BlockedKeys []*wire.BlockedKey
@@ -308,16 +310,30 @@ func (f *Function) hasStalledFor(threshold time.Duration, now time.Time) bool {
 	return asyncIsStuck || isOlderThan(f.PendingSince, threshold, now)
 }
 
+// checkDeadLetters also reports webhooks, from the failure at which other calls are dead letters. They have the same
+// kind, so that whoever watches it learns of an outage as early.
 func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
-	if f.DeadLetters == 0 {
+	if f.DeadLetters+f.FailingWebhooks == 0 {
 		return Issue{}, false
+	}
+	webhooks := fmt.Sprintf("%s to %s failed at least four times.",
+		userinput.FormatCount(int(f.FailingWebhooks), "webhook"), f.Name)
+	if f.DeadLetters == 0 {
+		return Issue{
+			Kind:     DeadLetters,
+			Severity: Warning,
+			Text:     webhooks,
+			Reason:   "A webhook is retried for 31 hours, and then becomes a dead letter.",
+			Remedy: fmt.Sprintf("Find the cause with %s and %s. After fixing it, retry at once with %s.",
+				f.command("calls"), f.command("logs"), f.command("calls", "--retry")),
+		}, true
 	}
 	noun, keptAs := "calls", "them as dead letters"
 	if f.DeadLetters == 1 {
 		noun = "call"
 		keptAs = "it as a dead letter"
 	}
-	return Issue{
+	issue := Issue{
 		Kind:            DeadLetters,
 		Severity:        Warning,
 		DeadLetterCount: f.DeadLetters,
@@ -325,7 +341,11 @@ func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
 		Reason:          fmt.Sprintf("The queue keeps %s.", keptAs),
 		Remedy: fmt.Sprintf("Find the cause with %s and %s. After fixing it, retry the %s with %s.",
 			f.command("dead-letters ls"), f.command("logs"), noun, f.command("dead-letters redrive")),
-	}, true
+	}
+	if f.FailingWebhooks > 0 {
+		issue.Reason += " Still being retried: " + webhooks
+	}
+	return issue, true
 }
 
 // isOlderThan reports whether t is not zero and lies more than threshold before now.

@@ -212,3 +212,24 @@ func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {
 		t.Errorf("%d functions have issues, and f7 has %+v", len(worst), worst["f7"])
 	}
 }
+
+func TestFailingWebhooksAreReportedBesideDeadLetters(t *testing.T) {
+	t.Parallel()
+	var issues []Issue
+	for _, f := range []Function{
+		{Name: "shop", FailingWebhooks: 1},
+		{Name: "blog", FailingWebhooks: 2},
+		{Name: "mail", FailingWebhooks: 2, DeadLetters: 1},
+	} {
+		issue, _ := checkDeadLetters(&f, now)
+		issues = append(issues, issue)
+	}
+	if got, want := issues[0].Text, "1 webhook to shop failed at least four times."; got != want {
+		t.Errorf("text = %q, want %q", got, want)
+	}
+	summary := Summarize(issues)
+	if len(summary) != 2 || summary[0].Text != "Webhooks to 2 functions keep failing." ||
+		!strings.Contains(summary[1].Reason, "2 webhooks to mail") {
+		t.Errorf("Summarize() = %+v, want the webhooks of two functions, and the dead letter with those of mail", summary)
+	}
+}

@@ -8,25 +8,27 @@ import (
 )
 
 // Summarize merges the issues from Find into one entry per kind, for display. Start timeouts are kept apart
-// from crashes. The result is never nil.
+// from crashes, and failing webhooks from dead letters. The result is never nil.
 func Summarize(issues []Issue) []Issue { return SummarizeFor(issues, "") }
 
 // SummarizeFor is like Summarize, with remedies for a user of the named program. The default is slimfaas.
 func SummarizeFor(issues []Issue, program string) []Issue {
 	type group struct {
-		kind          Kind
-		startTimedOut bool
+		kind           Kind
+		startTimedOut  bool
+		hasDeadLetters bool
 	}
+	groupOf := func(issue Issue) group { return group{issue.Kind, issue.StartTimedOut, issue.DeadLetterCount > 0} }
 	summary, groups := []Issue{}, map[group][]Issue{}
 	for _, issue := range issues {
-		key := group{issue.Kind, issue.StartTimedOut}
+		key := groupOf(issue)
 		if groups[key] == nil {
 			summary = append(summary, issue)
 		}
 		groups[key] = append(groups[key], issue)
 	}
 	for i, issue := range summary {
-		if sameKind := groups[group{issue.Kind, issue.StartTimedOut}]; len(sameKind) > 1 {
+		if sameKind := groups[groupOf(issue)]; len(sameKind) > 1 {
 			summary[i] = mergeIssues(sameKind, wire.Suggester{Program: program})
 		}
 	}
@@ -42,6 +44,7 @@ var mergedTextFormats = map[Kind]string{
 	CallsFailing:       "%d functions are failing more than 20%% of their calls.",
 	SlowStart:          "%d functions are not ready.",
 	CallsStuck:         "Calls to %d functions are stuck.",
+	DeadLetters:        "Webhooks to %d functions keep failing.",
 	KeyBlocked:         "%d functions have blocked ordering keys.",
 	ScheduleFailing:    "Schedules of %d jobs or functions are failing.",
 	StreamRefused:      "Stream subscriptions of %d functions were refused.",
@@ -63,7 +66,7 @@ func mergeIssues(sameKind []Issue, suggest wire.Suggester) Issue {
 	issue := Issue{Kind: mostSevere.Kind, Severity: mostSevere.Severity, Remedy: mostSevere.Remedy}
 	issue.Reason = fmt.Sprintf("Affected: %s. %s %s", joinNames(names), mostSevere.Text, mostSevere.Reason)
 	switch {
-	case issue.Kind == DeadLetters:
+	case deadLetterCount > 0:
 		issue.Text = fmt.Sprintf("%d async calls to %d functions failed permanently.", deadLetterCount, len(sameKind))
 		issue.Reason = fmt.Sprintf("The queue keeps dead letters for %s.", joinNames(names))
 		issue.Remedy = fmt.Sprintf("Find the causes with %s and %s. After fixing them, retry the calls with %s.",

@@ -62,6 +62,12 @@ func WithCredentials(attributes string, credentialsHash []byte) string {
 	return attributes + string(encoded)
 }
 
+// AsWebhook marks the result of EncodeAttributes as that of a call from SlimFaas/AsyncPaths.
+func AsWebhook(attributes string) string {
+	encoded, _ := proto.Marshal(&wire.CallAttributes{IsWebhook: true}) // a boolean cannot be invalid
+	return attributes + string(encoded)
+}
+
 // BelongsToOtherCredentials reports whether a call was stored WithCredentials that have another hash. call may be nil.
 func BelongsToOtherCredentials(call *wire.Call, credentialsHash []byte) bool {
 	var attributes wire.CallAttributes

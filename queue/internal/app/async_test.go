@@ -5,9 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/wire"
+	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
 const (
@@ -452,4 +456,67 @@ func TestMalformedOperationsAreRejectedIndividually(t *testing.T) {
 			t.Errorf("call %v", call)
 		}
 	})
+}
+
+func TestWebhookIsRetriedForLonger(t *testing.T) {
+	const second, minute, hour = time.Second, time.Minute, time.Hour
+	for name, c := range map[string]struct {
+		isWebhook  bool
+		configure  func(*function.Specification)
+		wantDelays []time.Duration
+	}{
+		"a webhook": {true, nil, []time.Duration{
+			2 * second, 4 * second, 8 * second, minute, 10 * minute, hour, 6 * hour, 24 * hour,
+		}},
+		"with TimeoutRetries": {true, withRetryDelays(1), []time.Duration{second}},
+		"another call":        {false, nil, []time.Duration{2 * second, 4 * second, 8 * second}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				cluster := newCluster(t, 1)
+				cluster.putFunction("f", c.configure, "f-0")
+				leader, edge := cluster.attachEdgeToLeader("edge-0", "a", 10)
+				client := cluster.clientAs("edge", leader)
+				id := cluster.submitCallWith(client, "f", func(accept *wire.Accept) {
+					accept.Attributes, _ = proto.Marshal(&wire.CallAttributes{IsWebhook: c.isWebhook})
+				})
+				attempts := uint32(len(c.wantDelays) + 1)
+				for i := range attempts {
+					grant := edge.nextGrant()
+					if grant.GetMaxTries() != attempts {
+						t.Errorf("MaxTries of attempt %d = %d, want %d", i+1, grant.GetMaxTries(), attempts)
+					}
+					edge.respond(grant, 500)
+					edge.expectAck(grant, wire.Code_CODE_OK)
+					if int(i) == len(c.wantDelays) {
+						break
+					}
+					call := cluster.getCall(client, id, 0)
+					if got := time.Until(time.UnixMilli(call.GetNextTryUnixMs())); got.Round(second) != c.wantDelays[i] {
+						t.Errorf("delay after attempt %d = %v, want %v", i+1, got, c.wantDelays[i])
+					}
+					if got, want := cluster.countFailingWebhooks(client), min(1, i/3); got != uint64(want) {
+						t.Errorf("failing webhooks after attempt %d = %d, want %d", i+1, got, want)
+					}
+					if c.wantDelays[i] > minute { // heartbeats make virtual hours slow
+						return
+					}
+					<-time.After(c.wantDelays[i])
+				}
+				cluster.waitForFinalState(client, id, stateDead, attempts)
+			})
+		})
+	}
+}
+
+func (c *cluster) countFailingWebhooks(client wireconnect.QueueServiceClient) (count uint64) {
+	c.t.Helper()
+	resp, err := client.Demand(c.t.Context(), connect.NewRequest(&wire.DemandRequest{WithHealth: true}))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	for _, demand := range resp.Msg.GetFunctions() {
+		count += demand.GetFailingWebhooks()
+	}
+	return count
 }

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
@@ -457,19 +458,17 @@ func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Ti
 }
 
 func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
-	policy := retryPolicy{
+	spec := cmp.Or(att.spec, att.functionQueue.Spec)
+	return retryPolicy{
 		callID:             att.ID,
-		spec:               att.spec,
+		spec:               spec,
 		attemptCount:       att.Attempts,
-		maxAttempts:        att.MaxAttempts,
+		maxAttempts:        AttemptLimit(&att.Call, spec),
+		furtherDelays:      furtherRetries(&att.Call, spec),
 		retainResponse:     att.RetainResponse,
 		regularAttemptAtMs: att.RegularAttemptUnixMs,
 		expiresAtMs:        att.ExpireUnixMs,
 	}
-	if policy.spec == nil {
-		policy.spec = att.functionQueue.Spec
-	}
-	return policy
 }
 
 // markRunnable adds a function's queue to the runnable list if it has due calls.

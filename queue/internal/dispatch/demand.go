@@ -68,6 +68,7 @@ func (a *assigner) demandSnapshot(now time.Time) []*wire.FunctionDemand {
 		if q.counts != (callCounts{}) {
 			demand := q.currentDemand(now)
 			demand.Stall = a.describeStall(q, now)
+			demand.FailingWebhooks = uint64(len(q.failingWebhooks))
 			demands = append(demands, demand)
 		}
 	}

@@ -113,11 +113,15 @@ func (c *callCounts) counterFor(s fsm.State, isBlocked bool) *uint64 {
 
 func newFunctionQueue(name string) *functionQueue {
 	q := &functionQueue{
-		Function:    Function{Name: name},
-		dueCalls:    priority.New(acceptedBefore),
-		lostCalls:   priority.New(acceptedBefore),
-		callHistory: callHistory{refusals: map[uint64]refusal{}, interruptedCalls: map[uint64]*interruptedCall{}},
-		isolation:   isolation{isolatedAttempts: map[string][]isolatedAttempt{}, longAttempts: map[string]longAttempts{}},
+		Function:  Function{Name: name},
+		dueCalls:  priority.New(acceptedBefore),
+		lostCalls: priority.New(acceptedBefore),
+		callHistory: callHistory{
+			refusals:         map[uint64]refusal{},
+			interruptedCalls: map[uint64]*interruptedCall{},
+			failingWebhooks:  map[uint64]struct{}{},
+		},
+		isolation: isolation{isolatedAttempts: map[string][]isolatedAttempt{}, longAttempts: map[string]longAttempts{}},
 		delayedCalls: priority.New(func(a, b delayedCall) bool {
 			return a.dueAtMs < b.dueAtMs || (a.dueAtMs == b.dueAtMs && a.seq < b.seq)
 		}),

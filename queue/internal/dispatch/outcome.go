@@ -6,6 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
@@ -73,7 +76,8 @@ type retryPolicy struct {
 	callID         raftcmd.ID
 	spec           *function.Specification // settings at the time of the attempt; nil if unknown
 	attemptCount   uint32                  // including this attempt
-	maxAttempts    uint32                  // as recorded when the attempt started; used only if spec is nil
+	maxAttempts    uint32                  // see AttemptLimit; used only if spec is nil
+	furtherDelays  []int                   // see furtherRetries
 	expiresAtMs    int64                   // no attempt starts after this time; 0 means no limit
 	retainResponse bool                    // the caller asked for the response to be retained
 	busyDuration   time.Duration           // time since the call's first consecutive busy response (such as 429)
@@ -199,7 +203,7 @@ func (p retryPolicy) retryOrFail(nowMs int64, status uint32, reason string) raft
 		}
 		return p.failIfExpired(finish)
 	}
-	delays := p.spec.Configuration.DefaultAsync.TimeoutRetries
+	delays := slices.Concat(p.spec.Configuration.DefaultAsync.TimeoutRetries, p.furtherDelays)
 	if int(p.attemptCount) > len(delays) {
 		finish.Outcome = raftcmd.OutcomeDead
 		finish.NextAttemptUnixMs = 0
@@ -232,6 +236,35 @@ func maxAttempts(spec *function.Specification) uint32 {
 		return 1
 	}
 	return uint32(1 + len(spec.Configuration.DefaultAsync.TimeoutRetries))
+}
+
+// furtherRetries returns the delays in seconds of the retries that a webhook gets after those of every call. spec is
+// nil if the function is unknown.
+func furtherRetries(c *fsm.Call, spec *function.Specification) []int {
+	if c.Attributes == "" {
+		return nil
+	}
+	var attributes wire.CallAttributes
+	if proto.Unmarshal([]byte(c.Attributes), &attributes) != nil || !attributes.GetIsWebhook() {
+		return nil
+	}
+	if spec == nil {
+		spec = new(function.Default())
+	}
+	return spec.Configuration.DefaultAsync.WebhookRetries()
+}
+
+// AttemptLimit returns how many attempts a call may have, or 0 if that is not known yet. spec is nil if the function
+// is unknown.
+func AttemptLimit(c *fsm.Call, spec *function.Specification) uint32 {
+	limit := c.MaxAttempts // 0 until the first attempt
+	switch {
+	case limit == 0 && spec == nil:
+		return 0
+	case limit == 0:
+		limit = maxAttempts(spec)
+	}
+	return limit + uint32(len(furtherRetries(c, spec)))
 }
 
 // attemptTimeout returns how long one attempt may take.

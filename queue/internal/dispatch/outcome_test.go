@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
+	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -275,5 +278,40 @@ func TestResponseIsRetainedOnlyIfFinalAndCallerAskedForIt(t *testing.T) {
 				t.Errorf("status %d, retention requested %t: retained = %t, want %t", status, retainResponse, got, want)
 			}
 		}
+	}
+}
+
+func TestRetriesOfWebhook(t *testing.T) {
+	t.Parallel()
+	attributes, _ := proto.Marshal(&wire.CallAttributes{Path: "/hooks", IsWebhook: true})
+	call := &fsm.Call{Attributes: string(attributes), MaxAttempts: 4}
+	decide := func(spec *function.Specification, attempts, status uint32) raftcmd.Finish {
+		policy := retryPolicy{
+			spec:          spec,
+			attemptCount:  attempts,
+			maxAttempts:   AttemptLimit(call, spec),
+			furtherDelays: furtherRetries(call, spec),
+		}
+		return decideOutcome(0, policy, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: status})
+	}
+	spec := new(function.Default())
+	var delays []string
+	for attempts := uint32(1); decide(spec, attempts, 500).Outcome == raftcmd.OutcomeRetry; attempts++ {
+		delays = append(delays, (time.Duration(decide(spec, attempts, 500).NextAttemptUnixMs) * time.Millisecond).String())
+	}
+	if got, want := strings.Join(delays, " "), "2s 4s 8s 1m0s 10m0s 1h0m0s 6h0m0s 24h0m0s"; got != want {
+		t.Errorf("delays = %s, want %s", got, want)
+	}
+	for status, want := range map[uint32]raftcmd.Outcome{503: raftcmd.OutcomePostponed, 400: raftcmd.OutcomeDead} {
+		if got := decide(spec, 1, status).Outcome; got != want {
+			t.Errorf("outcome of status %d = %v, want %v", status, got, want)
+		}
+	}
+	if got := decide(nil, 5, 500).Outcome; got != raftcmd.OutcomeRetry {
+		t.Errorf("outcome of the fifth failure while the function is missing = %v, want a retry", got)
+	}
+	spec.Configuration.DefaultAsync.OwnTimeouts = true
+	if got := decide(spec, 4, 500).Outcome; got != raftcmd.OutcomeDead {
+		t.Errorf("outcome of the fourth failure with TimeoutRetries [2, 4, 8] = %v, want a dead letter", got)
 	}
 }

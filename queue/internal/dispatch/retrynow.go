@@ -33,8 +33,9 @@ func (a *assigner) retryNow(calls []fsm.Call, now time.Time) {
 
 // announcedMaxAttempts returns the limit from which the edge tells the function whether this attempt is the last.
 func (att *attempt) announcedMaxAttempts() uint32 {
+	limit := AttemptLimit(&att.Call, att.spec)
 	if att.RegularAttemptUnixMs != 0 {
-		return max(att.MaxAttempts, att.Attempts+1)
+		return max(limit, att.Attempts+1)
 	}
-	return max(att.MaxAttempts, att.Attempts)
+	return max(limit, att.Attempts)
 }

@@ -10,9 +10,6 @@ import (
 // Those releases can therefore restore a backup that has attributes. They compute the same state hash too, because
 // attributes are hashed like payloads.
 
-// AttributesOf returns the attributes of a call, or "" if it has none.
-func (m *Machine) AttributesOf(c Call) string { return m.attributesBySeq[c.Seq] }
-
 // setAttributes replaces the attributes of c, unless the new ones are empty.
 func (a *applier) setAttributes(c *call, attributes string) {
 	if attributes == "" {

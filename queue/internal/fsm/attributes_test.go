@@ -28,8 +28,8 @@ func TestAttributesLastAsLongAsTheirCall(t *testing.T) {
 		results, _, ops := m.Apply(m.AppliedIndex()+1, raftcmd.Batch{NowUnixMs: 1, Commands: []raftcmd.Command{c}})
 		store.applyOps(ops)
 		for _, machine := range []*Machine{m, load(store)} {
-			if call, _ := machine.Call(id); machine.AttributesOf(call) != want {
-				t.Fatalf("attributes after %+v = %q, want %q", c, machine.AttributesOf(call), want)
+			if call, _ := machine.Call(id); call.Attributes != want {
+				t.Fatalf("attributes after %+v = %q, want %q", c, call.Attributes, want)
 			}
 		}
 		return results[0].IssuedID

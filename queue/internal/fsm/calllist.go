@@ -1,7 +1,5 @@
 package fsm
 
-import "iter"
-
 // callList is an intrusive doubly linked list of calls. The zero value is an empty list.
 type callList struct {
 	first, last *call
@@ -34,15 +32,4 @@ func (l *callList) remove(c *call) {
 	c.previous = nil
 	c.next = nil
 	l.length--
-}
-
-// all yields a copy of each call as the exported type Call, from first to last.
-func (l *callList) all() iter.Seq[Call] {
-	return func(yield func(Call) bool) {
-		for c := l.first; c != nil; c = c.next {
-			if !yield(c.toCall()) {
-				return
-			}
-		}
-	}
 }

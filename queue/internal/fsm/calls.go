@@ -296,7 +296,7 @@ func (a *applier) setCallState(c *call, state State) {
 			a.emitCallChange(Change{Call: other, PreviousState: other.State, WasBlocked: !other.IsBlocked})
 		}
 	}
-	a.emitCallChange(Change{Call: c.toCall(), PreviousState: previousState, WasBlocked: wasBlocked})
+	a.emitCallChange(Change{Call: a.toCall(c), PreviousState: previousState, WasBlocked: wasBlocked})
 }
 
 // emitCallChange reports a change to the machine's watchers and, unless the call is new, to the kind that owns it.
@@ -340,7 +340,7 @@ func (c *Counters) countTransition(from, to State) {
 }
 
 // toCall returns an exported snapshot of c.
-func (c *call) toCall() Call {
+func (m *Machine) toCall(c *call) Call {
 	snapshot := Call{
 		ID:             c.id,
 		Seq:            c.seq,
@@ -358,6 +358,7 @@ func (c *call) toCall() Call {
 		External:       c.isExternal,
 		OrderingKey:    c.orderingKey,
 		IsBlocked:      c.isBlocked(),
+		Attributes:     m.attributesBySeq[c.seq],
 	}
 	if extras := c.extras; extras != nil {
 		snapshot.ExpireUnixMs = extras.expiresAtMs

@@ -75,7 +75,7 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 func (m *Machine) DeadLetters() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		for _, name := range sortedKeys(m.functions) {
-			for c := range m.functions[name].deadLetters.all() {
+			for c := range m.callsOf(&m.functions[name].deadLetters) {
 				if !yield(c) {
 					return
 				}
@@ -89,13 +89,13 @@ func (m *Machine) DeadLetters() iter.Seq[Call] {
 // caller to fetch follow in no particular order.
 func (m *Machine) Finished() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
-		for c := range m.finishedCalls.all() {
+		for c := range m.callsOf(&m.finishedCalls) {
 			if !yield(c) {
 				return
 			}
 		}
 		for _, c := range m.callsByResponseExpiry.Items() {
-			if !yield(c.toCall()) {
+			if !yield(m.toCall(c)) {
 				return
 			}
 		}
@@ -109,4 +109,15 @@ func sortedDigests(keys map[keyDigest]keyRecord) []keyDigest {
 	}
 	slices.SortFunc(digests, func(a, b keyDigest) int { return bytes.Compare(a[:], b[:]) })
 	return digests
+}
+
+// callsOf yields a copy of each call of a list, from first to last.
+func (m *Machine) callsOf(l *callList) iter.Seq[Call] {
+	return func(yield func(Call) bool) {
+		for c := l.first; c != nil; c = c.next {
+			if !yield(m.toCall(c)) {
+				return
+			}
+		}
+	}
 }

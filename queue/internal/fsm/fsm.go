@@ -116,7 +116,8 @@ type Call struct {
 	ResponseExpiresUnixMs int64  // when the retained response expires; set once the call has finished
 	External              bool   // sent by an external caller without an API key
 
-	Origin *Origin // nil unless a kind owns the call; read-only
+	Origin     *Origin // nil unless a kind owns the call; read-only
+	Attributes string  // an encoded wire.CallAttributes, or empty
 
 	OrderingKey uint64 // 0 if the call has none
 	IsBlocked   bool   // Queued or Delayed, while another call holds the ordering key

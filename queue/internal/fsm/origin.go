@@ -155,7 +155,7 @@ func (m *Machine) loadOwnedCalls() error {
 	}
 	for _, c := range m.callsOutsideBacklog {
 		if c.isOwned() {
-			callsByKind[c.extras.origin.Kind] = append(callsByKind[c.extras.origin.Kind], c.toCall())
+			callsByKind[c.extras.origin.Kind] = append(callsByKind[c.extras.origin.Kind], m.toCall(c))
 		}
 	}
 	for number, calls := range callsByKind {

@@ -22,7 +22,7 @@ func (m *Machine) InstallationID() string { return m.installationID }
 // Call returns the call with the given ID, if it is unfinished, or has finished and is still retained.
 func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	if c, ok := m.callsOutsideBacklog[id]; ok {
-		return c.toCall(), true
+		return m.toCall(c), true
 	}
 	position, ok := m.backlog.find(id)
 	if !ok {
@@ -30,7 +30,7 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	}
 	// The backlog stores calls that have not changed since they were accepted, in a compact form. expandCall
 	// restores the full internal form, and toCall converts that to the exported one.
-	return m.expandCall(*m.backlog.callAt(position), m.backlog.orderingKeyAt(position)).toCall(), true
+	return m.toCall(m.expandCall(*m.backlog.callAt(position), m.backlog.orderingKeyAt(position))), true
 }
 
 // UnfinishedCalls yields the calls that are Queued, Running, AwaitingCallback or Delayed, in order of
@@ -46,17 +46,17 @@ func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
 		slices.SortFunc(outsideBacklog, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
 		for compact, orderingKey := range m.backlog.all() {
 			for len(outsideBacklog) > 0 && outsideBacklog[0].seq < compact.seq {
-				if !yield(outsideBacklog[0].toCall()) {
+				if !yield(m.toCall(outsideBacklog[0])) {
 					return
 				}
 				outsideBacklog = outsideBacklog[1:]
 			}
-			if !yield(m.expandCall(*compact, orderingKey).toCall()) {
+			if !yield(m.toCall(m.expandCall(*compact, orderingKey))) {
 				return
 			}
 		}
 		for _, c := range outsideBacklog {
-			if !yield(c.toCall()) {
+			if !yield(m.toCall(c)) {
 				return
 			}
 		}
@@ -113,7 +113,7 @@ func (m *Machine) DeadLettersOf(function string, afterID raftcmd.ID) (calls iter
 		start = f.deadLetters.last
 	}
 	return func(yield func(Call) bool) {
-		for c := start; c != nil && yield(c.toCall()); c = c.previous {
+		for c := start; c != nil && yield(m.toCall(c)); c = c.previous {
 		}
 	}, true
 }

@@ -23,7 +23,7 @@ func (a *applier) retryNow(cmd raftcmd.RetryNow) (result Result) {
 			a.addExtraAttempt(c)
 		}
 		// A call that is already due may still wait for a busy replica's pause, which the leader ends.
-		a.changes = append(a.changes, Change{Topic: TopicRetry, Call: c.toCall()})
+		a.changes = append(a.changes, Change{Topic: TopicRetry, Call: a.toCall(c)})
 		result.Count++
 	}
 	return result

@@ -106,7 +106,7 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 	}
 	selected := make([]Call, 0, min(2*limit, earliestMatches.Len()+m.backlog.callCount))
 	for _, c := range earliestMatches.Items() {
-		selected = append(selected, c.toCall())
+		selected = append(selected, m.toCall(c))
 	}
 	if remaining := limit; !s.OnlyRetries && (len(s.States) == 0 || slices.Contains(s.States, Queued)) {
 		// The backlog stores calls in a compact form, which identifies the function by a number.
@@ -118,7 +118,7 @@ func (m *Machine) SelectCalls(s Selection, limit int) []Call {
 				continue
 			}
 			if s.matches(compact.seq, Queued) && (fn == nil || compact.functionNumber == fn.number) {
-				selected = append(selected, m.expandCall(*compact, orderingKey).toCall())
+				selected = append(selected, m.toCall(m.expandCall(*compact, orderingKey)))
 				remaining--
 			}
 		}
@@ -170,7 +170,7 @@ func (m *Machine) SelectFinished(functionName string, afterID raftcmd.ID, limit 
 	}
 	selected = make([]Call, newest.Len())
 	for i := range slices.Backward(selected) {
-		selected[i] = newest.Pop().toCall()
+		selected[i] = m.toCall(newest.Pop())
 	}
 	return selected, true
 }
@@ -180,12 +180,12 @@ func (m *Machine) SelectFinished(functionName string, afterID raftcmd.ID, limit 
 func (m *Machine) SelectByIDSuffix(suffix []byte, limit int) (selected []Call) {
 	for id, c := range m.callsOutsideBacklog {
 		if len(selected) < limit && bytes.HasSuffix(id[:], suffix) {
-			selected = append(selected, c.toCall())
+			selected = append(selected, m.toCall(c))
 		}
 	}
 	for compact, orderingKey := range m.backlog.all() {
 		if len(selected) < limit && bytes.HasSuffix(compact.id[:], suffix) {
-			selected = append(selected, m.expandCall(*compact, orderingKey).toCall())
+			selected = append(selected, m.toCall(m.expandCall(*compact, orderingKey)))
 		}
 	}
 	slices.SortFunc(selected, func(a, b Call) int { return cmp.Compare(a.Seq, b.Seq) })

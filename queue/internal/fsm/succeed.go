@@ -7,7 +7,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // finished, and otherwise the zero Result, which means OK.
 func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Result {
 	c, ok := e.applier.loadForUpdate(id)
-	if !ok || !c.toCall().IsUnfinishedAndAttempted(function) {
+	if !ok || !e.applier.toCall(c).IsUnfinishedAndAttempted(function) {
 		return Result{Code: NotFound, Detail: "no such call of this function is under way"}
 	}
 	c.lastStatus = status

@@ -7,10 +7,12 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/slimfaas/slimfaas/queue/internal/dispatch"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 	"github.com/slimfaas/slimfaas/queue/internal/fsm/stream"
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 	"github.com/slimfaas/slimfaas/queue/internal/storage/statestore"
+	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -24,10 +26,9 @@ func (s *Server) GetCall(
 	}
 	id := raftcmd.ID(r.Msg.GetId())
 	var call fsm.Call
-	var attributes string
 	var exists bool
 	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
-		call, attributes, exists, err = s.lookupCall(ctx, id)
+		call, exists, err = s.lookupCall(ctx, id)
 		return !exists || call.FinishedUnixMs != 0, err
 	})
 	if err != nil {
@@ -37,7 +38,7 @@ func (s *Server) GetCall(
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
 	resp := &wire.GetCallResponse{Call: s.toWireCall(call)}
-	resp.Call.Attributes = []byte(attributes)
+	resp.Call.Attributes = []byte(call.Attributes)
 	if r.Msg.GetWithRequest() {
 		resp.Request = s.loadRequest(call)
 		resp.Call.OrderingKey = orderingKeyText(call, resp.GetRequest())
@@ -88,26 +89,20 @@ func (s *Server) toWireCallsWithPreview(calls []fsm.Call) []*wire.Call {
 
 // lookupCall returns the call as of the latest commit. It first waits for a read barrier, which fails unless
 // this node is still the Raft leader. ok is false if there is no such call.
-func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, attributes string, ok bool, err error) {
+func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := s.config.Node.ReadBarrier(ctx); err != nil {
-		return c, "", false, err
+		return c, false, err
 	}
-	s.config.Node.View(func(m *fsm.Machine) {
-		c, ok = m.Call(id)
-		attributes = m.AttributesOf(c)
-	})
-	return c, attributes, ok, nil
+	s.config.Node.View(func(m *fsm.Machine) { c, ok = m.Call(id) })
+	return c, ok, nil
 }
 
 func (s *Server) toWireCall(c fsm.Call) *wire.Call {
-	maxAttempts := c.MaxAttempts
-	// MaxAttempts is 0 until the call's first attempt. Until then, use the function's current configuration.
-	if maxAttempts == 0 {
-		if e, ok := s.config.Names.Lookup(c.Function); ok {
-			maxAttempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
-		}
+	var spec *function.Specification
+	if e, ok := s.config.Names.Lookup(c.Function); ok {
+		spec = e.Spec
 	}
 	size := uint64(c.PayloadSize)
 	// A large request body is uploaded in parts, and does not count towards PayloadSize.
@@ -120,7 +115,7 @@ func (s *Server) toWireCall(c fsm.Call) *wire.Call {
 		Function:        s.config.Names.PublicName(c.Function),
 		State:           wire.CallState(c.State),
 		Tries:           c.Attempts,
-		MaxTries:        maxAttempts,
+		MaxTries:        dispatch.AttemptLimit(&c, spec),
 		EnqueuedUnixMs:  c.EnqueuedUnixMs,
 		StartedUnixMs:   c.StartedUnixMs,
 		NextTryUnixMs:   c.NextAttemptUnixMs,
@@ -143,7 +138,7 @@ func (s *Server) GetResult(
 	if err != nil {
 		return nil, err
 	}
-	call, attributes, ok, err := s.lookupCall(ctx, id)
+	call, ok, err := s.lookupCall(ctx, id)
 	switch {
 	case err != nil:
 		return nil, s.toRPCError(err)
@@ -151,7 +146,7 @@ func (s *Server) GetResult(
 		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
 	resp := &wire.GetResultResponse{Call: s.toWireCall(call)}
-	resp.Call.Attributes = []byte(attributes)
+	resp.Call.Attributes = []byte(call.Attributes)
 	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.ResponseExpiresUnixMs <= time.Now().UnixMilli() {
 		return connect.NewResponse(resp), nil
 	}

@@ -108,6 +108,9 @@ func (a Routes) serveSubmit(w http.ResponseWriter, r *http.Request, info *httpap
 	if options.IdempotencyKey != "" && options.ResultTTL > 0 {
 		options.Attributes = storedrequest.WithCredentials(options.Attributes, info.CredentialsHash(r))
 	}
+	if info.AcceptedStatus != 0 {
+		options.Attributes = storedrequest.AsWebhook(options.Attributes)
+	}
 	if !a.checkDelayAllowed(w, r, info, options.Delay) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}

@@ -16,8 +16,8 @@ type fakeHealth struct{}
 func (fakeHealth) IssuesFor(_ context.Context, program string) ([]health.Issue, bool) {
 	return []health.Issue{
 		{Kind: health.Crashing, Function: "fibonacci", Text: "fibonacci crashes.", Remedy: program + " logs fibonacci"},
-		{Kind: health.DeadLetters, Function: "a"},
-		{Kind: health.DeadLetters, Function: "b"},
+		{Kind: health.DeadLetters, Function: "a", DeadLetterCount: 1},
+		{Kind: health.DeadLetters, Function: "b", DeadLetterCount: 1},
 	}, true
 }
 
