@@ -7,7 +7,8 @@
 //
 // If a default namespace is set, an unassigned caller's short name means that one or SlimFaas's own. The latter's
 // events, streams, jobs and workers count if the default namespace has none of that name, and its functions and workers
-// take precedence over a Deployment or StatefulSet there.
+// take precedence over a Deployment or StatefulSet there. Such a workload is not meant by a pod of a third namespace,
+// unless its request has X-Forwarded-For.
 //
 // Without a default namespace, the short name of a Deployment or StatefulSet means only the one in SlimFaas's own
 // namespace. Any other short name means that namespace if it has the name, and otherwise the only one that has it.

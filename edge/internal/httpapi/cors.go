@@ -85,7 +85,7 @@ func (a *API) functionDecidingCORS(r *http.Request, info *RequestInfo, requestRo
 	}
 	if a.Functions.NamespaceRules().AreApart {
 		caller := access.NewPrincipal(a.identifyCaller(r, info).caller, access.Keys{}, access.Settings{}, a.Functions)
-		requestRoute.SetName(a.matchName(&requestRoute, r.Method, &caller).name)
+		requestRoute.SetName(a.matchName(&requestRoute, r, &caller).name)
 	}
 	f, ok := a.FindFunction(requestRoute.Name)
 	if !ok {

@@ -23,7 +23,7 @@ type nameMatch struct {
 }
 
 // matchName resolves the name that the caller has sent in a route that names a function.
-func (a *API) matchName(requestRoute *route.Route, method string, caller *access.Principal) nameMatch {
+func (a *API) matchName(requestRoute *route.Route, r *http.Request, caller *access.Principal) nameMatch {
 	name := requestRoute.SentName()
 	if name == "" || requestRoute.RoutedByHost || !requestRoute.Family.NamesFunction() {
 		return nameMatch{name: name}
@@ -31,7 +31,7 @@ func (a *API) matchName(requestRoute *route.Route, method string, caller *access
 	if f, ok := a.Functions.GetByFullName(name); ok {
 		return nameMatch{name: f.Name()}
 	}
-	namespace, action := a.Functions.NamespaceOf(caller.Addr), requestRoute.Action(method)
+	namespace, action := a.Functions.NamespaceOf(caller.Addr), requestRoute.Action(r.Method)
 	if action == access.Operate && namespace == "" {
 		if _, isListed := a.Functions.Get(name); isListed {
 			return nameMatch{name: name} // operators use the names of their lists
@@ -43,6 +43,9 @@ func (a *API) matchName(requestRoute *route.Route, method string, caller *access
 	})
 	if f == nil && len(ambiguous) == 0 && action != access.Call { // a private function has a status, and can be woken
 		f, ambiguous = a.Functions.ResolveShortName(name, namespace, replica.Any)
+	}
+	if f != nil && action != access.ReportResult && a.isHiddenFromPod(f, r, caller) { // a callback's ID names its call
+		f = nil
 	}
 	match := nameMatch{name: replica.NoFunction, ambiguous: ambiguous, isShort: true}
 	switch {
@@ -57,6 +60,13 @@ func (a *API) matchName(requestRoute *route.Route, method string, caller *access
 	return match
 }
 
+// isHiddenFromPod reports whether f is a workload of the default namespace, and the request is a pod's own from a
+// namespace without functions. That may be a new staging namespace, which must not act on production.
+func (a *API) isHiddenFromPod(f *replica.Function, r *http.Request, caller *access.Principal) bool {
+	return !f.HasWorkers() && f.Namespace() != a.Functions.NamespaceRules().Own &&
+		r.Header["X-Forwarded-For"] == nil && a.Functions.IsUnassignedPod(caller.Addr)
+}
+
 // resolveName gives the route the full name of its function, so that no later step depends on the caller's namespace.
 // It may be repeated. If ok is false, it has written the error response.
 func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestInfo) (ok bool) {
@@ -66,7 +76,7 @@ func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestI
 	if !info.Caller.ViaTrustedProxy {
 		a.Functions.NoteCaller(info.Caller.Addr)
 	}
-	match := a.matchName(&info.Route, r.Method, &info.Caller)
+	match := a.matchName(&info.Route, r, &info.Caller)
 	differsIn := func(namespace string) bool {
 		f, _ := a.Functions.ResolveShortName(info.SentName(), namespace, replica.Any)
 		if f == nil {
@@ -85,7 +95,7 @@ func (a *API) resolveName(w http.ResponseWriter, r *http.Request, info *RequestI
 			RefuseFunctionTableNotSynced(w)
 			return false
 		}
-		match = a.matchName(&info.Route, r.Method, &info.Caller)
+		match = a.matchName(&info.Route, r, &info.Caller)
 	}
 	if len(match.ambiguous) > 0 {
 		RefuseAmbiguous(w, environment.Called.ExplainAmbiguous("worker", info.SentName(), match.ambiguous))

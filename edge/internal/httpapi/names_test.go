@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi/apitest"
 	"github.com/slimfaas/slimfaas/edge/internal/route"
+	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -102,6 +104,39 @@ func TestNameMeansTheFunctionInTheCallersNamespace(t *testing.T) {
 		if got := outcomeOf(fx, c.peer, "/function/"+c.name+"/"); got != c.want {
 			t.Errorf("%v: %s from %s = %s, want %s", c.rules, c.name, c.peer, got, c.want)
 		}
+	}
+}
+
+func TestKnownPodDoesNotReachDefaultNamespaceByShortName(t *testing.T) {
+	t.Parallel()
+	fx := newEnvironmentsFixture(t, &wire.NamespaceRules{DefaultNamespace: "prod"})
+	const pod = apitest.UnassignedPod
+	fx.AddFunction(environment.AddressesRecord, function.Default(), &wire.FunctionRecord{
+		UnassignedAddresses: &wire.UnassignedAddresses{Pods: [][]byte{netip.MustParseAddrPort(pod).Addr().AsSlice()}},
+	})
+	fx.API.Handle(route.AsyncCallback, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
+		_, _ = io.WriteString(w, info.Name)
+	})
+	for _, c := range []struct {
+		peer, target string
+		headers      []string
+		want         string
+	}{
+		{pod, "/function/payout/", nil, "404"},
+		{pod, "/function/payout/", []string{"X-Forwarded-For: 203.0.113.7"}, "payout.prod"},
+		{pod, "/function/payout.prod/", nil, "payout.prod"},
+		{pod, "/function/auth/", nil, "auth.own"},
+		{pod, "/function/pdf/", nil, "pdf.prod"},
+		{pod, "/async-function-callback/payout/id/success", nil, "payout.prod"},
+		{apitest.ExternalPeer, "/function/payout/", nil, "payout.prod"},
+	} {
+		if got := outcomeOf(fx, c.peer, c.target, c.headers...); got != c.want {
+			t.Errorf("%s from %s with %q = %s, want %s", c.target, c.peer, c.headers, got, c.want)
+		}
+	}
+	w := apitest.DoRequest(fx.API.PublicHandler(), pod, http.MethodGet, "/function/payout/")
+	if !strings.Contains(w.Body.String(), "payout.NAMESPACE") {
+		t.Errorf("body of the 404 = %s, want the form of the full name", w.Body)
 	}
 }
 

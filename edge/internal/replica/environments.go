@@ -146,6 +146,12 @@ func (s *Set) mayBeUnknownPod(addr netip.Addr) bool {
 		!listsAddress(s.environments.unassigned.Load().GetKnown(), addr)
 }
 
+// IsUnassignedPod reports whether addr is known to be that of a pod of no environment, outside SlimFaas's own
+// namespace. Pods are known only while another namespace is the default one.
+func (s *Set) IsUnassignedPod(addr netip.Addr) bool {
+	return listsAddress(s.environments.unassigned.Load().GetPods(), addr) && s.NamespaceOf(addr) == ""
+}
+
 func listsAddress(sorted [][]byte, addr netip.Addr) bool {
 	if len(sorted) == 0 {
 		return false

@@ -1,9 +1,11 @@
 package controller
 
 import (
+	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/publisher"
 	"github.com/slimfaas/slimfaas/shared/environment"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -29,7 +31,7 @@ const (
 
 // syncUnassignedAddresses tells the edges which callers cannot be a pod whose address is late, and returns the record
 // if it has changed. The lists grow with the cluster and change with every pod, so they are empty while no address is
-// late.
+// late. That of the pods which must not reach the default namespace is empty without one.
 func (t *leaderTerm) syncUnassignedAddresses(
 	now time.Time, lister orchestrator.EnvironmentLister,
 ) []*wire.FunctionRecord {
@@ -37,10 +39,17 @@ func (t *leaderTerm) syncUnassignedAddresses(
 		return nil
 	}
 	t.unassignedAddressesSyncedAt = now
-	if !hasLateAddress(now, t.publishedEnvironments) {
-		return t.Publisher.SetUnassignedAddresses(nil, nil)
+	var known, released, pods []string
+	if hasLateAddress(now, t.publishedEnvironments) {
+		known, released = lister.UnassignedAddresses()
 	}
-	return t.Publisher.SetUnassignedAddresses(lister.UnassignedAddresses())
+	if rules := t.Publisher.NamespaceRules(); rules.AreApart && rules.DefaultNamespace() != rules.Own {
+		pods = lister.UnassignedPods()
+	}
+	if !slices.Equal(pods, t.unassignedPods) {
+		t.unassignedPods, t.packedUnassignedPods = pods, publisher.PackAddresses(pods)
+	}
+	return t.Publisher.SetUnassignedAddresses(known, released, t.packedUnassignedPods)
 }
 
 // hasLateAddress reports whether edges may refuse callers because of a pod that awaits its address.

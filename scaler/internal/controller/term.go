@@ -53,6 +53,9 @@ type leaderTerm struct {
 	publishedEnvironments map[string]*orchestrator.Environment
 	// unassignedAddressesSyncedAt is when syncUnassignedAddresses last updated its record.
 	unassignedAddressesSyncedAt time.Time
+	// unassignedPods is what it has listed then. packedUnassignedPods saves sorting them again in an idle cluster.
+	unassignedPods       []string
+	packedUnassignedPods [][]byte
 }
 
 // Lead leads until ctx ends, or until another leader has contacted the orchestrator. fencingToken comes from

@@ -22,6 +22,9 @@ type EnvironmentLister interface {
 	// UnassignedAddresses returns the IP addresses of nodes and of the running pods of no environment, and those that pods
 	// have released recently. It walks all pods.
 	UnassignedAddresses() (known, released []string)
+	// UnassignedPods returns the IP addresses of the pods of no environment, outside SlimFaas's own namespace. It walks
+	// all pods only after one has changed. The caller must not modify the result.
+	UnassignedPods() []string
 }
 
 // An EnvironmentSink is a Sink that is told when the result of Environments or Followers changes.

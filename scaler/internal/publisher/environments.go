@@ -63,9 +63,9 @@ func (p *Publisher) SetEnvironments(
 	return records
 }
 
-// SetUnassignedAddresses updates the record with the results of orchestrator.EnvironmentLister.UnassignedAddresses, and
-// returns it if it has changed.
-func (p *Publisher) SetUnassignedAddresses(known, released []string) []*wire.FunctionRecord {
+// SetUnassignedAddresses updates the record with the results of orchestrator.EnvironmentLister.UnassignedAddresses and
+// the packed ones of UnassignedPods, and returns it if it has changed.
+func (p *Publisher) SetUnassignedAddresses(known, released []string, pods [][]byte) []*wire.FunctionRecord {
 	if !p.NamespaceRules().AreApart {
 		return nil
 	}
@@ -73,8 +73,9 @@ func (p *Publisher) SetUnassignedAddresses(known, released []string) []*wire.Fun
 		Name:          environment.AddressesRecord,
 		Specification: untrustedSpec,
 		UnassignedAddresses: &wire.UnassignedAddresses{
-			Known:         packAddresses(known),
-			Released:      packAddresses(released),
+			Known:         PackAddresses(known),
+			Released:      PackAddresses(released),
+			Pods:          pods,
 			CoversAllPods: len(known) > 0 && slices.Contains(p.WatchedNamespaces, "*"),
 		},
 	})
@@ -84,7 +85,8 @@ func (p *Publisher) SetUnassignedAddresses(known, released []string) []*wire.Fun
 	return []*wire.FunctionRecord{record}
 }
 
-func packAddresses(ips []string) (packed [][]byte) {
+// PackAddresses returns IP addresses in the form of wire.UnassignedAddresses.
+func PackAddresses(ips []string) (packed [][]byte) {
 	for _, ip := range ips {
 		if addr, err := netip.ParseAddr(ip); err == nil {
 			packed = append(packed, addr.Unmap().AsSlice())

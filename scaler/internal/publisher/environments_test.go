@@ -50,12 +50,12 @@ func TestUnassignedAddressesAreSortedForTheEdgesSearch(t *testing.T) {
 	p.WatchedNamespaces = []string{"*"}
 	p.BeginTerm(1)
 	p.SetEnvironments(time.Time{}, nil, nil)
-	records := p.SetUnassignedAddresses([]string{"10.0.0.10", "10.0.0.9", "::ffff:10.0.0.9"}, nil)
+	records := p.SetUnassignedAddresses([]string{"10.0.0.10", "10.0.0.9", "::ffff:10.0.0.9"}, nil, nil)
 	want := [][]byte{{10, 0, 0, 9}, {10, 0, 0, 10}}
 	if len(records) != 1 || !reflect.DeepEqual(records[0].GetUnassignedAddresses().GetKnown(), want) {
 		t.Errorf("records = %v, want one with the addresses %v", records, want)
 	}
-	if records := p.SetUnassignedAddresses([]string{"10.0.0.9", "10.0.0.10"}, nil); len(records) > 0 {
+	if records := p.SetUnassignedAddresses([]string{"10.0.0.9", "10.0.0.10"}, nil, nil); len(records) > 0 {
 		t.Errorf("records for the same addresses = %v, want none", records)
 	}
 }

@@ -120,6 +120,12 @@ func (d *Driver) UnassignedAddresses() (known, released []string) {
 	return known, released
 }
 
+// UnassignedPods implements orchestrator.EnvironmentLister.
+func (d *Driver) UnassignedPods() (ips []string) {
+	d.view.withLatest(func(cluster *clusterCache) { ips = cluster.unassignedPodsOutside(d.scope.Own) })
+	return ips
+}
+
 // RouteServices implements orchestrator.ServiceRouter.
 func (d *Driver) RouteServices(
 	ctx context.Context, readEdgePorts func() map[string]orchestrator.EdgePorts, edgePortsChanged <-chan struct{},

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -23,6 +24,8 @@ const (
 type environments struct {
 	byNamespace map[string]*environment
 	hasChanged  bool // since the sink was last told
+	// unassignedPods is the last result of unassignedPodsOutside, or nil after a change.
+	unassignedPods []string
 	// usedIPs has the addresses that pods of any namespace have shown recently.
 	usedIPs boundedmap.Map[string, struct{}]
 }
@@ -66,10 +69,7 @@ func (cluster *clusterCache) setDeclarer(r workloadRef, isDeclarer bool) {
 // noteEnvironmentPod is called after a pod's entry in namespacePods has changed.
 func (cluster *clusterCache) noteEnvironmentPod(pod objectName) {
 	e := cluster.environments.byNamespace[pod.namespace]
-	if e == nil {
-		return
-	}
-	if cluster.namespacePods[pod.namespace][pod.name] == nil {
+	if e != nil && cluster.namespacePods[pod.namespace][pod.name] == nil {
 		delete(e.lastPods, pod.name)
 	}
 	cluster.invalidateEnvironment(pod.namespace)
@@ -77,6 +77,7 @@ func (cluster *clusterCache) noteEnvironmentPod(pod objectName) {
 
 // invalidateEnvironment notes a change in a namespace, and forgets an environment of which nothing is left.
 func (cluster *clusterCache) invalidateEnvironment(namespace string) {
+	cluster.environments.unassignedPods = nil
 	e := cluster.environments.byNamespace[namespace]
 	if e == nil {
 		return
@@ -143,23 +144,46 @@ func (cluster *clusterCache) buildEnvironments() map[string]*orchestrator.Enviro
 	return all
 }
 
-// unassignedPodIPs returns the addresses of the pods that belong to no environment. It leaves out stopping pods, whose
-// addresses are about to be reassigned.
-func (cluster *clusterCache) unassignedPodIPs() (ips []string) {
-	for namespace, pods := range cluster.namespacePods {
-		e := cluster.environments.byNamespace[namespace]
-		for name, pod := range pods {
-			if e != nil && e.lists(name) {
-				continue
-			}
-			for _, address := range pod.Addresses {
-				if address.ExpiresAt.IsZero() {
-					ips = append(ips, address.IP)
+// unassignedAddresses yields the addresses of the pods that belong to no environment, each with its namespace.
+func (cluster *clusterCache) unassignedAddresses() iter.Seq2[string, orchestrator.OwnAddress] {
+	return func(yield func(string, orchestrator.OwnAddress) bool) {
+		for namespace, pods := range cluster.namespacePods {
+			e := cluster.environments.byNamespace[namespace]
+			for name, pod := range pods {
+				for _, address := range pod.Addresses {
+					if (e == nil || !e.lists(name)) && !yield(namespace, address) {
+						return
+					}
 				}
 			}
 		}
 	}
+}
+
+// unassignedPodIPs returns the addresses of the pods that belong to no environment. It leaves out stopping pods, whose
+// addresses are about to be reassigned.
+func (cluster *clusterCache) unassignedPodIPs() (ips []string) {
+	for _, address := range cluster.unassignedAddresses() {
+		if address.ExpiresAt.IsZero() {
+			ips = append(ips, address.IP)
+		}
+	}
 	return ips
+}
+
+// unassignedPodsOutside is like unassignedPodIPs, without SlimFaas's own namespace. It includes stopping pods, because
+// only another pod can get their addresses.
+func (cluster *clusterCache) unassignedPodsOutside(ownNamespace string) []string {
+	if cluster.environments.unassignedPods == nil {
+		ips := []string{}
+		for namespace, address := range cluster.unassignedAddresses() {
+			if namespace != ownNamespace {
+				ips = append(ips, address.IP)
+			}
+		}
+		cluster.environments.unassignedPods = ips
+	}
+	return cluster.environments.unassignedPods
 }
 
 // noteUsedIPs remembers the addresses that a pod has, or has had.

@@ -112,6 +112,30 @@ func TestUnassignedAddressesAreThoseThatNoNewPodCanHave(t *testing.T) {
 	}
 }
 
+func TestUnassignedPodsFollowEveryChange(t *testing.T) {
+	t.Parallel()
+	s := &watchSession{sessionCache: newClusterCache("")}
+	in := func(namespace string) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Namespace = namespace } }
+	onNode := func(p *corev1.Pod) { p.Status.HostIPs = []corev1.HostIP{{IP: "192.168.0.1"}} }
+	onHostNetwork := func(p *corev1.Pod) { p.Spec.HostNetwork = true }
+	for _, step := range []struct {
+		name   string
+		change func()
+		want   string
+	}{
+		{"a pod of SlimFaas", func() { putOrdinaryPod(s, "backup", "10.0.0.1", in("system")) }, "[]"},
+		{"a pod on the host's network", func() { putOrdinaryPod(s, "lb", "192.168.0.1", in("lb"), onNode, onHostNetwork) }, "[]"},
+		{"a pod without functions", func() { putOrdinaryPod(s, "seed", "10.0.0.2", onNode) }, "[10.0.0.2]"},
+		{"it is stopping", func() { putOrdinaryPod(s, "seed", "10.0.0.2", podtest.DeletedAt(time.Now())) }, "[10.0.0.2]"},
+		{"its namespace gets a function", func() { s.sessionCache.putObject(testDeployment("api", 1, 1, nil)) }, "[]"},
+	} {
+		step.change()
+		if got := fmt.Sprint(s.sessionCache.unassignedPodsOutside("system")); got != step.want {
+			t.Errorf("%s: addresses = %s, want %s", step.name, got, step.want)
+		}
+	}
+}
+
 func TestSingleWatchedNamespaceIsNoEnvironment(t *testing.T) {
 	t.Parallel()
 	cluster := newClusterCache("ns")
