@@ -97,6 +97,16 @@ func (s *Specification) AsleepStatusFor(method, path, userAgent string) int {
 	if status := s.AsleepStatus(method, userAgent); status != 0 {
 		return status
 	}
+	return s.pathStatus(method, path)
+}
+
+// IsHealthCheck reports whether a request is a GET, HEAD or OPTIONS for an entry of NoWakePaths that has a success
+// status. A user agent cannot make it one, because any caller can send that to any path.
+func (s *Specification) IsHealthCheck(method, path string) bool {
+	return s.pathStatus(method, path) != 0
+}
+
+func (s *Specification) pathStatus(method, path string) int {
 	if method != "GET" && method != "HEAD" && method != "OPTIONS" {
 		return 0
 	}

@@ -26,6 +26,8 @@ const (
 	// NonWaking is a request, or an event for a draining replica, that does not keep the function awake. It counts on
 	// its replica, which therefore is not stopped during the request, but not as activity of the function.
 	NonWaking
+	// HealthCheck is a NonWaking request of a monitor or load balancer, which needs no concurrency slot.
+	HealthCheck
 )
 
 // Tracker holds the counters of every function that this edge has seen in the function table. It is safe for concurrent
@@ -156,8 +158,8 @@ type Function struct {
 func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64) {
 	openCalls = r.openCalls.Add(1)
 	switch kind {
-	case NonWaking:
-		return Call{function: f, replica: r, kind: kind}, openCalls
+	case NonWaking, HealthCheck:
+		return Call{function: f, replica: r, kind: NonWaking}, openCalls
 	case Delivery:
 		r.openDeliveries.Add(1)
 		f.deliveries.Add(1)

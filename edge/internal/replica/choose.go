@@ -63,13 +63,13 @@ func (f *Function) TryLeaseReplica(kind loadreport.Kind, skip func(*Replica) boo
 	if kind == loadreport.Sync && len(f.PendingDependencies()) > 0 {
 		return nil, false
 	}
-	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.hasCapacity() {
+	if f.Spec().NumberParallelRequestSync > 0 && needsSlot(kind) && !f.slots.hasCapacity() {
 		return nil, false
 	}
 	// leaseIfWithinLimits fails only if the function table changed, a limit was reached or a trial call began
 	// since pickReplica, so a few attempts are enough.
 	for range 4 {
-		r := f.pickReplica(skip)
+		r := f.pickReplica(kind, skip)
 		if r == nil {
 			return nil, false
 		}
@@ -133,8 +133,8 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind loadreport.Kind, mode le
 // pickReplica returns the best replica for a call, or nil if there is none. It also returns nil if the best
 // replica refuses connections while another merely has a full TCP accept backlog, because waiting for the
 // latter is better.
-func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
-	best := f.pickAvailableReplica(skip)
+func (f *Function) pickReplica(kind loadreport.Kind, skip func(*Replica) bool) *Replica {
+	best := f.pickAvailableReplica(kind, skip)
 	if best != nil && best.state.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullAcceptBacklog() {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
 // faulty, then the one with the fewest open calls relative to its slow-start weight, and breaks ties
 // round-robin. With more than maxReplicasForFullScan replicas, it compares only two random ones, unless
 // neither is available.
-func (f *Function) pickAvailableReplica(skip func(*Replica) bool) *Replica {
+func (f *Function) pickAvailableReplica(kind loadreport.Kind, skip func(*Replica) bool) *Replica {
 	replicas := f.Replicas()
 	if len(replicas) == 0 {
 		return nil
@@ -153,26 +153,26 @@ func (f *Function) pickAvailableReplica(skip func(*Replica) bool) *Replica {
 	offset := int(f.roundRobinCounter.Add(1))
 	if len(replicas) > maxReplicasForFullScan {
 		a, b := replicas[rand.IntN(len(replicas))], replicas[rand.IntN(len(replicas))]
-		if best := f.preferredOf(f.preferredOf(nil, a, skip), b, skip); best != nil {
+		if best := f.preferredOf(f.preferredOf(nil, a, kind, skip), b, kind, skip); best != nil {
 			return best
 		}
 		// Neither is available, so scan them all.
 	}
 	if slices.ContainsFunc(replicas, (*Replica).returnsErrors) {
-		replicas = f.rotation(replicas, skip)
+		replicas = f.rotation(replicas, kind, skip)
 	}
 	var best *Replica
 	for i := range replicas {
-		best = f.preferredOf(best, replicas[(offset+i)%len(replicas)], skip)
+		best = f.preferredOf(best, replicas[(offset+i)%len(replicas)], kind, skip)
 	}
 	return best
 }
 
 // rotation returns the replicas that take turns: the available ones, without the suspected if there are others. Among
 // all replicas, one that returnsErrors would also get the turns of the unavailable ones before it.
-func (f *Function) rotation(replicas []*Replica, skip func(*Replica) bool) []*Replica {
+func (f *Function) rotation(replicas []*Replica, kind loadreport.Kind, skip func(*Replica) bool) []*Replica {
 	available := slices.DeleteFunc(slices.Clone(replicas), func(r *Replica) bool {
-		return f.preferredOf(nil, r, skip) == nil
+		return f.preferredOf(nil, r, kind, skip) == nil
 	})
 	if trusted := slices.DeleteFunc(slices.Clone(available), (*Replica).isSuspected); len(trusted) > 0 {
 		return trusted
@@ -181,14 +181,14 @@ func (f *Function) rotation(replicas []*Replica, skip func(*Replica) bool) []*Re
 }
 
 // preferredOf returns r if it is available and preferable to best, and best otherwise. best may be nil.
-func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Replica {
+func (f *Function) preferredOf(best, r *Replica, kind loadreport.Kind, skip func(*Replica) bool) *Replica {
 	if !r.Usable() || !r.state.dialLimiter.hasCapacity() || (skip != nil && skip(r)) {
 		return best
 	}
 	if f.exceedsWarmupLimit(r.state, r.state.load.OpenCalls()+1) {
 		return best
 	}
-	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.state.slots.hasCapacity() {
+	if f.Spec().NumberParallelRequestPerPodSync > 0 && needsSlot(kind) && !r.state.slots.hasCapacity() {
 		return best
 	}
 	if best == nil {

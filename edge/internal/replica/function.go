@@ -38,7 +38,8 @@ type Function struct {
 	// Outcomes remembers how the most recent calls ended.
 	Outcomes counters.Outcomes
 
-	slots slotPool // enforces the function-wide limit on sync calls (NumberParallelRequestSync)
+	slots            slotPool     // enforces the function-wide limit on sync calls (NumberParallelRequestSync)
+	nonWakingWaiters atomic.Int64 // see WantSlot
 
 	mu sync.Mutex // guards writers of snapshot and the fields below
 	// replicaStates is keyed by incarnationKey.

@@ -65,14 +65,30 @@ func (f *Function) RequestSlots() {
 	}
 }
 
+// WantSlot asks the queue for a slot for a non-waking request, until stop is called. Unlike a pending request, that is
+// no load of the function.
+func (f *Function) WantSlot() (stop func()) {
+	f.nonWakingWaiters.Add(1)
+	f.RequestSlots()
+	return func() {
+		f.nonWakingWaiters.Add(-1)
+		f.RequestSlots()
+	}
+}
+
+// needsSlot reports whether the limits on sync calls apply to a kind of call. The queue itself limits async calls and
+// events.
+func needsSlot(kind loadreport.Kind) bool {
+	return kind == loadreport.Sync || kind == loadreport.NonWaking
+}
+
 // heldSlots records which concurrency slots a lease holds.
 type heldSlots struct{ function, replica bool }
 
 // acquireSlots takes all concurrency slots that a call on r needs, or none.
 func (f *Function) acquireSlots(r *Replica, kind loadreport.Kind) (held heldSlots, ok bool) {
 	functionLimit, replicaLimit := f.syncLimits()
-	// The queue itself limits async calls and events.
-	if kind == loadreport.Delivery || (functionLimit <= 0 && replicaLimit <= 0) {
+	if !needsSlot(kind) || (functionLimit <= 0 && replicaLimit <= 0) {
 		return held, true
 	}
 	for _, requirement := range []struct {
@@ -179,7 +195,7 @@ func equalSlots(a, b []*wire.Slots) bool {
 // replicas that are going away.
 func (f *Function) slotUsage() (pools []*wire.Slots) {
 	functionLimit, replicaLimit := f.syncLimits()
-	pendingRequests := f.load.Pending()
+	pendingRequests := f.load.Pending() + f.nonWakingWaiters.Load()
 	addPool := func(replica, instance string, pool *slotPool, limit int, acceptsCalls bool) {
 		if limit <= 0 || !acceptsCalls {
 			pool.granted.Store(0)

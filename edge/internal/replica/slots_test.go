@@ -215,7 +215,7 @@ func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	t.Parallel()
 	fx := newSlotFixture(t, 0, 0)
 	f := fx.function()
-	pickedReplica := f.pickReplica(nil)
+	pickedReplica := f.pickReplica(loadreport.Sync, nil)
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
 	if _, ok := f.leaseIfWithinLimits(pickedReplica, loadreport.Sync, leaseBalanced); ok {
 		t.Error("leaseIfWithinLimits() of a replica that began to drain after it was picked = true, want false")

@@ -143,14 +143,14 @@ func usableReplicaByKey(f *replica.Function, key string) *replica.Replica {
 }
 
 // tryLeaseWithoutWake leases a replica for a non-waking request. It prefers the one on which the caller has a login.
-func tryLeaseWithoutWake(r *http.Request, info *httpapi.RequestInfo) (*replica.Lease, bool) {
+func tryLeaseWithoutWake(r *http.Request, info *httpapi.RequestInfo, kind loadreport.Kind) (*replica.Lease, bool) {
 	f := info.Function
 	if bound := usableReplicaByKey(f, proxy.BoundReplica(r, f, info.Caller.ViaProxy())); bound != nil {
-		if lease, ok := f.TryLeaseNamedReplica(bound.Name, loadreport.NonWaking); ok {
+		if lease, ok := f.TryLeaseNamedReplica(bound.Name, kind); ok {
 			return lease, true
 		}
 	}
-	return f.TryLeaseReplica(loadreport.NonWaking, nil) // the nil filter excludes no replica
+	return f.TryLeaseReplica(kind, nil) // the nil filter excludes no replica
 }
 
 // leasePollInterval is the interval between attempts to lease a replica that is at its concurrency limit.

@@ -356,10 +356,17 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Reques
 func (h *Handler) serveWithoutWake(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, timeout time.Duration,
 ) {
+	kind := loadreport.NonWaking
+	if r.Header["Upgrade"] == nil && info.Function.Spec().IsHealthCheck(r.Method, info.Subpath) {
+		kind = loadreport.HealthCheck
+	}
 	isWarmingUp := info.Function.IsWarmingUp() // read first, because it may end right after it has refused the lease
-	lease, ok := tryLeaseWithoutWake(r, info)
+	lease, ok := tryLeaseWithoutWake(r, info, kind)
+	if !ok && kind == loadreport.NonWaking && isReadyWithConcurrencyLimit(info.Function) {
+		lease, ok = awaitSlot(r, info)
+	}
 	if !ok && isWarmingUp {
-		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
+		lease, ok = h.awaitFreeReplica(r.Context(), info.Function, kind)
 	}
 	if !ok {
 		lease, ok = info.Function.TryLeaseNested(nestedOrigin(r, info))
@@ -374,7 +381,7 @@ func (h *Handler) serveWithoutWake(
 		return
 	}
 	if !ok && info.Function.HasFullAcceptBacklog() {
-		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
+		lease, ok = h.awaitFreeReplica(r.Context(), info.Function, kind)
 		if !ok {
 			problem.Write(w, proxy.DialTimeoutProblem(info.Function))
 			return
@@ -389,7 +396,7 @@ func (h *Handler) serveWithoutWake(
 		writeAsleepResponse(w, r, info)
 		return
 	}
-	h.forwardCall(w, r, info, lease, loadreport.NonWaking, timeout, nil) // no session affinity
+	h.forwardCall(w, r, info, lease, kind, timeout, nil) // no session affinity
 }
 
 // forwardCall proxies the request, starting with the replica of firstLease.
@@ -463,7 +470,7 @@ func (h *Handler) waitForLease(
 		if !isBusy || !time.Now().Before(deadline) {
 			return nil, false
 		}
-		return h.awaitFreeReplica(ctx, f)
+		return h.awaitFreeReplica(ctx, f, loadKind)
 	}
 	hasUsableReplica := len(f.PendingDependencies()) == 0 && slices.ContainsFunc(f.Replicas(), (*replica.Replica).Usable)
 	if hasUsableReplica && (!time.Now().Before(deadline) || (!isBusy && !h.backOffIfRestarting(ctx, f, caller))) {
@@ -481,16 +488,32 @@ const (
 	// nonWakingWaitTimeout is how long a non-waking request waits for a busy replica.
 	nonWakingWaitTimeout  = 3 * time.Second
 	nonWakingPollInterval = 20 * time.Millisecond
+	// nonWakingSlotTimeout is how long it waits for a concurrency slot.
+	nonWakingSlotTimeout = time.Second
 )
+
+// awaitSlot asks the queue for a concurrency slot for a non-waking request, and polls until it can lease a replica.
+func awaitSlot(r *http.Request, info *httpapi.RequestInfo) (*replica.Lease, bool) {
+	defer info.Function.WantSlot()()
+	deadline := time.Now().Add(nonWakingSlotTimeout)
+	for time.Now().Before(deadline) && notify.Sleep(r.Context(), nonWakingPollInterval) {
+		if lease, ok := tryLeaseWithoutWake(r, info, loadreport.NonWaking); ok {
+			return lease, true
+		}
+	}
+	return nil, false
+}
 
 // awaitFreeReplica polls until a replica can accept a non-waking request. It gives up once no replica is
 // warming up or has a full TCP accept backlog, or after nonWakingWaitTimeout. It does not use the Waker, because
 // requests that wait there wake the function.
-func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
+func (h *Handler) awaitFreeReplica(
+	ctx context.Context, f *replica.Function, kind loadreport.Kind,
+) (*replica.Lease, bool) {
 	deadline := time.Now().Add(nonWakingWaitTimeout)
 	for time.Now().Before(deadline) && notify.Sleep(ctx, nonWakingPollInterval) {
 		stillBusy := f.HasFullAcceptBacklog() || f.IsWarmingUp()
-		if lease, ok := f.TryLeaseReplica(loadreport.NonWaking, nil); ok || !stillBusy {
+		if lease, ok := f.TryLeaseReplica(kind, nil); ok || !stillBusy {
 			return lease, ok
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -93,5 +94,42 @@ func TestNonWakingRequestWaitsForEndOfWarmup(t *testing.T) {
 	defer lease.End()
 	if got, want := getApp(e, http.Header{}), "200 "; got != want {
 		t.Errorf("response to a request during the warm-up = %q, want %q", got, want)
+	}
+}
+
+func TestNonWakingRequestsUnderSyncLimit(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	for _, limit := range []string{
+		function.AnnotationNumberParallelRequestSync, function.AnnotationNumberParallelRequestPerPodSync,
+	} {
+		for _, c := range []struct {
+			noWakePaths string
+			grantsSlot  bool
+			want        string
+		}{{"/=200", false, "200 "}, {"/", true, "200 "}, {"/=503", false, "503 "}} {
+			t.Run(fmt.Sprint(limit, c), func(t *testing.T) {
+				t.Parallel()
+				spec, _ := function.Parse("app", map[string]string{limit: "1", function.AnnotationNoWakePaths: c.noWakePaths})
+				e, wake := startSleepingApp(t, false, &spec)
+				wake()
+				f, _ := e.Functions.Get("app")
+				e.Functions.OnSlotsChanged = func() { // like the queue, it grants a slot only when it is asked
+					if pending := f.Load().Pending(); pending != 0 {
+						t.Errorf("pending requests = %d, want none, because they scale the function", pending)
+					}
+					for _, report := range e.Functions.TakeSlotReport(false) {
+						if pools := report.GetPools(); c.grantsSlot && len(pools) > 0 && pools[0].GetHeld() == 0 {
+							e.Functions.ApplySlotAssignment(&wire.SlotOrder{Shares: []*wire.SlotShare{
+								{Function: "app", Replica: pools[0].GetReplica(), Instance: pools[0].GetInstance(), Granted: 1},
+							}})
+						}
+					}
+				}
+				if got := getApp(e, http.Header{}); !strings.HasPrefix(got, c.want) {
+					t.Errorf("response = %q, want the status %s", got, c.want)
+				}
+			})
+		}
 	}
 }
