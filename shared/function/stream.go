@@ -93,6 +93,11 @@ func (s *Specification) HasBroadcasts() bool {
 	return slices.ContainsFunc(s.SubscribeStreams, func(sub StreamSubscription) bool { return sub.DeliveryMode != Single })
 }
 
+// SubscribesEveryReplica reports whether the function has events or broadcasts, which each of its replicas must get.
+func (s *Specification) SubscribesEveryReplica() bool {
+	return len(s.SubscribeEvents) > 0 || s.HasBroadcasts()
+}
+
 // VisibilityOnJoining returns the visibility that one of SubscribeStreams asks of a stream that exists. A name without
 // a prefix accepts a private stream, except for an external worker.
 func (s *Specification) VisibilityOnJoining(wanted StreamSubscription, isStreamPrivate bool) Visibility {

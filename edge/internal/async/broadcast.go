@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 	"github.com/slimfaas/slimfaas/edge/internal/storedrequest"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -26,23 +25,29 @@ const maxBroadcastBodyReads = 16
 type replicaResult struct {
 	*wire.TryResult
 	replica string
+	hasLeft bool // see replica.Lease.HasLeft
 }
 
-// broadcast sends a stream message to every ready replica, and waits for all of them. granted is the lease of the
-// replica that the queue has chosen, so there is at least one. It returns the result that decides the attempt.
+// broadcast sends a stream message to every replica that an event would reach, and waits for all of them. granted is
+// the lease of the replica that the queue has chosen, so there is at least one. It returns the result that decides the
+// attempt.
 func (d *Deliverer) broadcast(
 	ctx context.Context, a *attempt, granted *replica.Lease, request *wire.StoredRequest, extraHeaders http.Header,
 ) replicaResult {
 	f, mode := granted.Function, function.DeliveryMode(request.GetPublisher().GetDeliveryMode())
 	request.NoCallback = true
+	extraHeaders[headerDeliveryMode] = []string{string(mode)}
 	leases := []*replica.Lease{granted}
-	for _, r := range f.UsableReplicas() {
+	for _, r := range f.EventTargets() {
 		if r.Name == granted.Name {
 			continue
 		}
-		if lease, ok := f.TryLeaseNamedReplica(r.Name, loadreport.Delivery); ok {
+		if lease, ok := f.TryLeaseForEvent(r.Name, function.ActivityAsyncCall); ok {
 			leases = append(leases, lease)
 		}
+	}
+	if mode == function.BroadcastAll {
+		d.sendToUnready(a, leases, request, extraHeaders)
 	}
 	concurrency := len(leases)
 	if a.grant.GetBodySize() > 0 {
@@ -52,22 +57,64 @@ func (d *Deliverer) broadcast(
 	results := make([]replicaResult, len(leases))
 	var requests sync.WaitGroup
 	for i, lease := range leases {
-		headers := maps.Clone(extraHeaders)
-		headers[headerDeliveryMode] = []string{string(mode)}
-		// With the call's own ID, one replica's callback would end the attempt for all, and a function that records
-		// its IDs in a shared database would process the message only once.
-		headers[storedrequest.HeaderCallID] = []string{a.id.ForRecipient(lease.IncarnationKey()).ElementID()}
 		slots <- struct{}{}
 		requests.Go(func() {
-			results[i] = replicaResult{d.sendRequest(ctx, a, lease, request, headers, nil), lease.Name}
+			result := d.sendRequest(ctx, a, lease, request, a.headersFor(lease, extraHeaders), nil)
+			results[i] = replicaResult{TryResult: result, replica: lease.Name}
 			if lease != granted {
+				results[i].hasLeft = lease.HasLeft()
 				lease.End()
 			}
 			<-slots
 		})
 	}
 	requests.Wait()
+	// No retry could help a replica that has left.
+	results = slices.DeleteFunc(results, func(r replicaResult) bool {
+		return r.hasLeft && r.verdict(f.Spec()) != verdictSucceeded
+	})
 	return decideBroadcast(mode, f.Spec(), results)
+}
+
+// sendToUnready begins to send a broadcast to the unready replicas that are not among its recipients. These sends may
+// outlast the attempt, and have no part in its result. That rules out a message that must keep its order, and a body
+// that only a running attempt can read from the queue.
+func (d *Deliverer) sendToUnready(
+	a *attempt, recipients []*replica.Lease, request *wire.StoredRequest, extraHeaders http.Header,
+) {
+	if a.grant.GetBodySize() > 0 || storedrequest.HasOrderingKey(request) {
+		return
+	}
+	f := recipients[0].Function
+	for _, r := range f.Replicas() {
+		if r.Usable() || slices.ContainsFunc(recipients, func(l *replica.Lease) bool { return l.Name == r.Name }) {
+			continue
+		}
+		lease, ok := f.TryLeaseUnready(r, a.id)
+		if !ok {
+			continue
+		}
+		d.attemptGoroutines.Go(func() {
+			defer lease.End()
+			ctx, cancel := context.WithDeadline(d.attemptCtx, a.deadline)
+			defer cancel()
+			// Unlike sendRequest, this does not hold a failure against the replica when it is ready again.
+			_, err := d.transport.SendCall(ctx, storedrequest.TargetOf(lease), request, nil,
+				a.headersFor(lease, extraHeaders), nil)
+			if err != nil {
+				d.opts.Log.Debug("broadcast not delivered to an unready replica",
+					"call", a.id.String(), "fn", f.Name(), "replica", lease.Name, "err", err)
+			}
+		})
+	}
+}
+
+// headersFor returns a broadcast's header fields for one replica. With the call's own ID, one replica's callback would
+// end the attempt for all, and a function that records its IDs in a shared database would process the message once.
+func (a *attempt) headersFor(recipient *replica.Lease, extraHeaders http.Header) http.Header {
+	headers := maps.Clone(extraHeaders)
+	headers[storedrequest.HeaderCallID] = []string{a.id.ForRecipient(recipient.IncarnationKey()).ElementID()}
+	return headers
 }
 
 // verdict classifies a replica's result. If a broadcast does not succeed, its highest verdict decides, so that the

@@ -7,8 +7,12 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -19,13 +23,14 @@ import (
 // Values that stand for a replica in place of its status.
 const (
 	refusesConnections = -1
-	isDraining         = -2
+	isDraining         = -2 // and takes no events
 )
 
 // broadcastReplicas records what the replicas of "f" have received.
 type broadcastReplicas struct {
 	mu       sync.Mutex
 	received []http.Header
+	record   *wire.FunctionRecord
 }
 
 // startReplicas gives "f" one replica for each status, with which it responds. The first one is "r".
@@ -59,10 +64,27 @@ func (e *testEdge) startReplicas(t *testing.T, statuses []int) *broadcastReplica
 		record.Replicas = append(record.Replicas, r)
 	}
 	record.Replicas[0].Name = "r"
-	spec := function.Default()
-	e.replicas.Apply(record, &spec)
+	replicas.record = record
+	e.replicas.Apply(record, new(function.Default()))
 	<-time.After(time.Minute) // a 404 is retried in any case while a replica is new
 	return replicas
+}
+
+// addReplica adds a replica with this handler to "f", and returns a function that changes its record.
+func (e *testEdge) addReplica(
+	t *testing.T, replicas *broadcastReplicas, r *wire.Replica, handler http.HandlerFunc,
+) (change func(func(*wire.Replica))) {
+	t.Helper()
+	address := netip.MustParseAddrPort(startServer(t, handler).Listener.Addr().String())
+	r.Name, r.Host, r.Ports = "added", address.Addr().String(), []uint32{uint32(address.Port())}
+	change = func(edit func(*wire.Replica)) {
+		edit(r)
+		record := proto.CloneOf(replicas.record)
+		record.Replicas = append(record.Replicas, proto.CloneOf(r))
+		e.replicas.Apply(record, new(function.Default()))
+	}
+	change(func(*wire.Replica) {})
+	return change
 }
 
 // takeElementIDs returns the sorted IDs of the requests since the last call, which must have this delivery mode.
@@ -174,4 +196,116 @@ func TestBroadcastGivesEachReplicaItsOwnStableID(t *testing.T) {
 			t.Errorf("IDs = %q, want three that differ from each other and from the call's %s", second, ownID)
 		}
 	})
+}
+
+func TestBroadcastReachesDrainingReplica(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		mode        function.DeliveryMode
+		readyStatus int
+		status      int
+		stops       bool // the replica is stopped while it has the request
+		want        string
+	}{
+		{"all", function.BroadcastAll, 200, 200, false, "status 200 without callback"},
+		{"it has the user", function.BroadcastAny, 404, 200, false, "status 200 without callback"},
+		{"it fails and may return", function.BroadcastAll, 200, 500, false, "status 500 without callback"},
+		{"it fails as it stops", function.BroadcastAll, 200, 500, true, "status 200 without callback"},
+		{"it succeeds as it stops", function.BroadcastAny, 404, 200, true, "status 200 without callback"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				queue := newFakeQueue(t)
+				edge := startEdge(t, queue)
+				stream := queue.nextStream().sendWelcome(1)
+				arrived, release := make(chan struct{}), make(chan struct{})
+				change := edge.addReplica(t, edge.startReplicas(t, []int{c.readyStatus}),
+					&wire.Replica{State: wire.ReplicaState_REPLICA_STATE_DRAINING, TakesEvents: true},
+					func(w http.ResponseWriter, _ *http.Request) {
+						close(arrived)
+						<-release
+						w.WriteHeader(c.status)
+					})
+				stream.sendGrant(newMessageGrant(t, c.mode))
+				<-arrived
+				f, _ := edge.replicas.Get("f")
+				if report := f.DrainingReplicas()[0]; report.GetOpen() != 1 || report.GetEvents() != 1 {
+					t.Errorf("drain report = %v, want one open call that is an event", report)
+				}
+				change(func(r *wire.Replica) { r.TakesEvents = !c.stops })
+				close(release)
+				result := stream.awaitResult()
+				stream.sendAck(result, wire.Code_CODE_OK)
+				if got := describeResult(result); got != c.want {
+					t.Errorf("result = %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestBroadcastToUnreadyReplica(t *testing.T) {
+	const all = function.BroadcastAll
+	for _, c := range []struct {
+		name               string
+		mode               function.DeliveryMode
+		wasReady           bool
+		orderingKey        string
+		messages, attempts int
+		want               int32
+	}{
+		{"once in three attempts", all, true, "", 1, 3, 1},
+		{"at most 64 open", all, true, "", 70, 1, 64},
+		{"never ready", all, false, "", 1, 1, 0},
+		{"ordering key", all, true, "cart", 1, 1, 0},
+		{"BroadcastAny", function.BroadcastAny, true, "", 1, 1, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				queue := newFakeQueue(t)
+				edge := startEdge(t, queue)
+				stream := queue.nextStream().sendWelcome(1)
+				var received atomic.Int32
+				release := make(chan struct{})
+				edge.addReplica(t, edge.startReplicas(t, []int{200}),
+					&wire.Replica{State: wire.ReplicaState_REPLICA_STATE_STARTING, WasReady: c.wasReady},
+					func(w http.ResponseWriter, _ *http.Request) {
+						received.Add(1)
+						<-release
+						w.WriteHeader(http.StatusInternalServerError)
+					})
+				request := postRequest("/")
+				request.Publisher = &wire.Publisher{DeliveryMode: string(c.mode)}
+				if c.orderingKey != "" {
+					request.Headers = append(request.Headers,
+						&wire.Header{Name: wire.HeaderOrderingKey, Values: []string{c.orderingKey}})
+				}
+				deliver := func(attempts int) {
+					grant := newGrant(t, 1, request)
+					for range attempts {
+						grant.Fence++
+						stream.sendGrant(grant)
+						result := stream.awaitResult()
+						stream.sendAck(result, wire.Code_CODE_OK)
+						if got, want := describeResult(result), "status 200 without callback"; got != want {
+							t.Errorf("result = %q, want %q", got, want)
+						}
+					}
+					synctest.Wait()
+				}
+				for range c.messages {
+					deliver(c.attempts)
+				}
+				if got := received.Load(); got != c.want {
+					t.Errorf("the unready replica got %d requests, want %d", got, c.want)
+				}
+				close(release)
+				synctest.Wait()
+				deliver(1)
+				if got, want := received.Load(), c.want+min(c.want, 1); got != want {
+					t.Errorf("after its responses and a further message, it has got %d requests, want %d", got, want)
+				}
+			})
+		})
+	}
 }

@@ -139,13 +139,10 @@ func (d *delivery) outgoingRequest() *wire.StoredRequest {
 // runAttempt calls the replica once and reports whether the call may be retried. As in SlimFaas for .NET, a
 // timeout counts as status 504. A connection failure is always retryable.
 func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
-	if d.hasBecomePrivate() {
-		d.publisher.skippedCount.Add(1)
-		d.result.Error = function.ReasonPrivatePath
-		d.result.Skipped = true
+	if d.skipIfRefused() {
 		return false
 	}
-	lease, ok := d.fn.TryLeaseForEvent(d.replicaName)
+	lease, ok := d.fn.TryLeaseForEvent(d.replicaName, function.ActivityEvent)
 	if !ok {
 		d.hasLostReplica = true
 		d.result.Error = "the replica is no longer ready"

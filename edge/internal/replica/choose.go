@@ -43,6 +43,7 @@ type Lease struct {
 	isEvent           bool // admitted by admitEvent
 	isHandlerCall     bool // admitted by admitHandlerCall
 	isOrdinaryEvent   bool // see countOrdinaryEvent
+	isUnreadySend     bool // see TryLeaseUnready
 }
 
 // leaseMode says how a call has come to its replica.

@@ -2,16 +2,18 @@ package replica
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
+	"github.com/slimfaas/slimfaas/shared/api/callid"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// EventTargets returns the replicas that receive events: the usable ones, those that drain but may still have clients
-// or return to service, and every connected worker. An unresponsive worker is included, because the edge that it is
-// connected to buffers its events.
+// EventTargets returns the replicas that receive events and broadcasts: the usable ones, those that drain but may still
+// have clients or return to service, and every connected worker. An unresponsive worker is included, because the edge
+// that it is connected to buffers its events.
 func (f *Function) EventTargets() []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool {
 		return !r.IsWorker() && !r.Usable() && !r.takesEvents()
@@ -22,12 +24,12 @@ func (f *Function) EventTargets() []*Replica {
 // begins to drain, or returns to service, so that no event falls between the two states.
 func (r *Replica) takesEvents() bool { return !r.IsHinted && r.state.takesEvents.Load() }
 
-// TryLeaseForEvent leases the named replica for an event. It returns false if the replica is no longer among
-// the EventTargets.
-func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
+// TryLeaseForEvent leases the named replica for an event or a broadcast. It returns false if the replica is no longer
+// among the EventTargets.
+func (f *Function) TryLeaseForEvent(name string, kind function.ActivityKind) (*Lease, bool) {
 	if !f.HasWorkers() {
 		if lease, ok := f.TryLeaseNamedReplica(name, loadreport.Delivery); ok {
-			f.NoteCall(Call{Kind: function.ActivityEvent, At: time.Now()})
+			f.NoteCall(Call{Kind: kind, At: time.Now()})
 			lease.countOrdinaryEvent()
 			return lease, true
 		}
@@ -44,6 +46,9 @@ func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 	}
 	return nil, false
 }
+
+// HasLeft reports whether the replica is being stopped or is gone, and is no longer among the EventTargets.
+func (l *Lease) HasLeft() bool { return l.IsShuttingDown() && !l.takesEvents() }
 
 // countOrdinaryEvent notes that a call on a usable replica is an event. This count begins after that of the call and
 // ends before it, so that no report takes a request for an event.
@@ -87,13 +92,13 @@ func (f *Function) admitEvent(r *Replica) (*Lease, bool) {
 	return &Lease{Replica: r, Function: f, countedCall: call, isAdmitted: true, isEvent: true}, true
 }
 
-// IsRestartingSubscriber reports whether the function subscribes to events, and a restart holds back its calls while
-// the old replicas drain. Event handlers may be running on them, whichever edge has delivered the event.
+// IsRestartingSubscriber reports whether the function subscribes to events or broadcasts, and a restart holds back its
+// calls while the old replicas drain. Handlers may be running on them, whichever edge has made the delivery.
 func (f *Function) IsRestartingSubscriber() bool {
 	replicas := f.Replicas()
 	isDraining := func(r *Replica) bool { return r.awaitsRestart && r.State == wire.ReplicaState_REPLICA_STATE_DRAINING }
 	return slices.ContainsFunc(replicas, isDraining) && !slices.ContainsFunc(replicas, (*Replica).Usable) &&
-		len(f.Spec().SubscribeEvents) > 0 && f.PausedBy() == ""
+		f.Spec().SubscribesEveryReplica() && f.PausedBy() == ""
 }
 
 // admitHandlerCall leases a draining replica that takes events, for a call that the function makes to itself. An event
@@ -119,4 +124,50 @@ func foldHandlerCalls(report *wire.DrainReport, handlerCalls uint32) {
 		report.Open++
 		report.Events++
 	}
+}
+
+const (
+	// maxUnreadySends is how many broadcasts may be open on one unready replica.
+	maxUnreadySends = 64
+	// maxRememberedSends is how many broadcasts an unready replica is remembered to have got, before the list begins anew.
+	maxRememberedSends = 1024
+)
+
+// unreadySends tracks the broadcasts that a replica gets while it is unready.
+type unreadySends struct {
+	mu   sync.Mutex
+	open int
+	sent map[callid.ID]struct{}
+}
+
+// begin reports whether the message may be sent, after which end must be called.
+func (u *unreadySends) begin(message callid.ID) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if _, wasSent := u.sent[message]; wasSent || u.open >= maxUnreadySends {
+		return false
+	}
+	if u.sent == nil || len(u.sent) >= maxRememberedSends {
+		u.sent = map[callid.ID]struct{}{}
+	}
+	u.sent[message] = struct{}{}
+	u.open++
+	return true
+}
+
+func (u *unreadySends) end() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.open--
+}
+
+// TryLeaseUnready leases r for a broadcast, if it was ready and is unready now. Such a process may return to service
+// with the state that it had. It returns false if r has got the message in this way before, or has maxUnreadySends
+// open. The lease is no load, so it keeps nothing awake and delays no drain.
+func (f *Function) TryLeaseUnready(r *Replica, message callid.ID) (*Lease, bool) {
+	isUnready := r.State == wire.ReplicaState_REPLICA_STATE_STARTING && r.state.wasReady.Load()
+	if !isUnready || !r.state.unreadySends.begin(message) {
+		return nil, false
+	}
+	return &Lease{Replica: r, Function: f, isUnreadySend: true}, true
 }

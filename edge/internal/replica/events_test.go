@@ -56,7 +56,7 @@ func TestDrainingReplicaGetsEventsOnlyIfTheScalerSaysSo(t *testing.T) {
 	} {
 		s.applyReplica(c.state, c.takesEvents)
 		isTarget := len(s.function().EventTargets()) == 1
-		lease, isLeased := s.function().TryLeaseForEvent("f-0")
+		lease, isLeased := s.function().TryLeaseForEvent("f-0", function.ActivityEvent)
 		if isLeased {
 			lease.End()
 		}
@@ -77,7 +77,7 @@ func TestEventOfDrainIsReportedApartAndIsNoActivity(t *testing.T) {
 	if _, ok := f.TryLeaseNamedReplica("f-0", loadreport.Delivery); ok {
 		t.Error("a replica that takes only events got an async attempt")
 	}
-	lease, ok := f.TryLeaseForEvent("f-0")
+	lease, ok := f.TryLeaseForEvent("f-0", function.ActivityEvent)
 	if !ok {
 		t.Fatal("TryLeaseForEvent() = false, want true")
 	}
@@ -135,14 +135,14 @@ func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
 		}
 	}
 	f.TryLeaseNamedReplica("f-0", loadreport.Delivery) // an async attempt
-	earlier, _ := f.TryLeaseForEvent("f-0")
+	earlier, _ := f.TryLeaseForEvent("f-0", function.ActivityEvent)
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
 	expectReport("2 open, 1 earlier, 0 served, taken false")
 
 	serving := proto.CloneOf(f.Record())
 	serving.Replicas[0].Serves = true
 	s.Apply(serving, &s.spec)
-	served, _ := f.TryLeaseForEvent("f-0")
+	served, _ := f.TryLeaseForEvent("f-0", function.ActivityEvent)
 	expectReport("3 open, 1 earlier, 1 served, taken false")
 	earlier.End()
 	earlier.End()
@@ -152,7 +152,7 @@ func TestDrainReportTellsEarlierAndServedEventsFromRequests(t *testing.T) {
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_READY, false)
 	s.applyReplica(wire.ReplicaState_REPLICA_STATE_DRAINING, true)
 	expectReport("1 open, 0 earlier, 0 served, taken false")
-	admitted, _ := f.TryLeaseForEvent("f-0")
+	admitted, _ := f.TryLeaseForEvent("f-0", function.ActivityEvent)
 	admitted.End()
 	expectReport("1 open, 0 earlier, 0 served, taken true")
 }
@@ -176,7 +176,7 @@ func TestCallsOfASubscriberToItselfLookLikeNoStreamOfEvents(t *testing.T) {
 	expectReport("during two calls", "open 1, events 1, taken false")
 	first.End()
 	expectReport("after the first call", "open 1, events 1, taken false")
-	event, _ := f.TryLeaseForEvent("f-0")
+	event, _ := f.TryLeaseForEvent("f-0", function.ActivityEvent)
 	expectReport("during an event and a call", "open 1, events 1, taken false")
 	event.End()
 	expectReport("while the call outlasts the event", "open 1, events 1, taken true")

@@ -45,6 +45,7 @@ type replicaState struct {
 	dialLimiter          dialLimiter
 	connections          connectionSet
 	admitted             admittedCalls
+	unreadySends         unreadySends
 	stopNotice           atomic.Pointer[string] // see Lease.StopNotice
 	routingMode          atomic.Int32
 	nestedCalls          atomic.Int32 // a wire.NestedCalls
@@ -89,7 +90,10 @@ func (f *Function) updateRoutingMode(s *replicaState, r *wire.Replica, isColdSta
 		s.wasReady.Store(true)
 		routingMode = routingEnabled
 	case wire.ReplicaState_REPLICA_STATE_STARTING:
-		if !r.GetWasReady() && !s.wasReady.Load() {
+		if r.GetWasReady() {
+			s.wasReady.Store(true)
+		}
+		if !s.wasReady.Load() {
 			routingMode = routingAfterProbe
 		}
 	case wire.ReplicaState_REPLICA_STATE_DRAINING:

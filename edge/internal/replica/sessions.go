@@ -69,6 +69,10 @@ func (l *Lease) endCall() {
 	if l.isOrdinaryEvent {
 		l.endOrdinaryEvent()
 	}
+	if l.isUnreadySend {
+		l.isUnreadySend = false
+		l.state.unreadySends.end()
+	}
 	if !l.isAdmitted {
 		l.countedCall.End()
 		return

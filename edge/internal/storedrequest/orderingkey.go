@@ -24,6 +24,11 @@ func ParseOrderingKey(h http.Header) (string, error) {
 	return key, nil
 }
 
+// HasOrderingKey reports whether KeepOrderingKey has found a key for stored.
+func HasOrderingKey(stored *wire.StoredRequest) bool {
+	return headerValue(stored, wire.HeaderOrderingKey) != ""
+}
+
 // KeepOrderingKey copies a valid ordering key from h to stored, which has no other reserved header of the caller's.
 func KeepOrderingKey(stored *wire.StoredRequest, h http.Header) {
 	if values := h[HeaderOrderingKey]; len(values) > 0 {

@@ -77,7 +77,7 @@ func (t *leaderTerm) advanceDrain(
 		LiveEdges:             t.liveEdgeNames(),
 		EdgeReport:            t.drainReportLookup(f.Name),
 		EdgesReadAt:           t.queueState.readAt,
-		DeliversEvents:        len(f.Spec.SubscribeEvents) > 0 && reason.DeliversEvents(),
+		DeliversEvents:        f.Spec.SubscribesEveryReplica() && reason.DeliversEvents(),
 		RecordVersion:         st.lastPublished.version,
 	})
 	t.setDrain(f, st, next)

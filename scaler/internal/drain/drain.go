@@ -149,7 +149,7 @@ type Input struct {
 	HasUnansweredRequests bool
 	// HasSessions is true if the function has session affinity.
 	HasSessions bool
-	// DeliversEvents is true if the function is a subscriber, and the drain's Reason delivers events.
+	// DeliversEvents is true if the function subscribes to events or broadcasts, and the drain's Reason delivers events.
 	DeliversEvents bool
 	// RecordVersion is the version of the function's record, which has the orders of the previous step.
 	RecordVersion Version
