@@ -93,6 +93,7 @@ type App struct {
 	forwarder        *proxy.Forwarder
 	asyncDeliverer   *async.Deliverer
 	eventPublisher   *events.Publisher
+	eventBudget      *storedrequest.Budget // limits incoming events, and counts their slow deliveries
 	replicaPool      *upstream.Pool
 	addressGuard     *staleaddr.Guard
 	departedReplicas *deadpeer.Departed
@@ -251,11 +252,13 @@ func (a *App) setUpDelivery(transport *worker.Transport) {
 		Incarnation: a.asyncDeliverer.Incarnation(),
 		Publish:     func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
+	a.eventBudget = a.newSubmissionBudget()
 	a.eventPublisher = events.NewPublisher(events.Options{
 		Functions:          a.functions,
 		Transport:          transport.ForEvents(),
 		Waker:              a.waker,
 		MaxConcurrentCalls: options.Async.EventConcurrency,
+		Budget:             a.eventBudget,
 		Bus:                a.bus,
 		Roster:             a.edgeRoster,
 		DrainTimeout:       options.Drain.Timeout,

@@ -114,7 +114,7 @@ func (a *App) registerRoutes(syncHandler *synccall.Handler, metricsHandler http.
 	})
 	eventapi.Register(a.api, eventapi.Routes{
 		Publisher:    a.eventPublisher,
-		Budget:       a.newSubmissionBudget(),
+		Budget:       a.eventBudget,
 		MaxBodyBytes: options.Async.MaxEventBodyBytes,
 	})
 	operatorapi.Register(a.api, operatorapi.Routes{

@@ -164,8 +164,8 @@ type Async struct {
 	MaxEventBodyBytes int64  `env:"EVENT_MAX_BODY_BYTES" envDefault:"1048576" doc:"Maximum size of an event's body, in bytes. Larger requests get 413."`
 	// MaxSubmissions limits the requests whose bodies are being received, and MaxSubmissionBytes their total
 	// size.
-	MaxSubmissions     int64 `env:"ASYNC_TAKING" envDefault:"2048" doc:"Maximum incoming async calls and events that this edge buffers at once. Further requests get 503."`
-	MaxSubmissionBytes int64 `env:"ASYNC_TAKING_BYTES" envDefault:"134217728" doc:"Maximum total body size of the incoming async calls and events that this edge buffers, in bytes. Further requests get 503."`
+	MaxSubmissions     int64 `env:"ASYNC_TAKING" envDefault:"2048" doc:"Maximum incoming requests that this edge buffers at once, for each of async calls, events, stream messages, values and files. Further requests get 429."`
+	MaxSubmissionBytes int64 `env:"ASYNC_TAKING_BYTES" envDefault:"67108864" doc:"Maximum body size in bytes that this edge buffers, for each of async calls, events, stream messages, values and files, so five times as much in all. A delivery of an event that has been open for a second counts as 16 KiB. Further requests get 429."`
 	EventConcurrency   int   `env:"EVENT_CONCURRENCY" envDefault:"64" doc:"Maximum concurrent requests to subscribers for one event. An event that is divided among several edges has this limit for each share."`
 	// MaxManualReplicas caps the replica count that an operator may request for a function without its own
 	// maximum.

@@ -85,7 +85,13 @@ func durationFromMs(ms uint64) time.Duration {
 // one. Each attempt gets the full timeout, whereas SlimFaas for .NET applies one timeout to all attempts together.
 func (d *delivery) run(ctx context.Context) {
 	startedAt := time.Now()
-	defer func() { d.result.DurationMs += uint64(time.Since(startedAt).Milliseconds()) }()
+	var endCharge func() // nil until the first attempt
+	defer func() {
+		d.result.DurationMs += uint64(time.Since(startedAt).Milliseconds())
+		if endCharge != nil {
+			endCharge()
+		}
+	}()
 	for {
 		if attempts := d.result.GetTries(); attempts > 0 && !notify.Sleep(ctx, d.retryPolicy.delays[attempts-1]) {
 			return
@@ -97,6 +103,9 @@ func (d *delivery) run(ctx context.Context) {
 			return
 		}
 		growStack()
+		if endCharge == nil {
+			endCharge = d.publisher.chargeIfSlow(d)
+		}
 		d.isRetryable = d.runAttempt(ctx)
 		<-d.callSlots
 		if !d.needsRetry() {

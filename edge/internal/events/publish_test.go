@@ -48,6 +48,7 @@ func newFixture(t *testing.T, concurrency int) *fixture {
 			Functions:          set,
 			Transport:          newPool(t),
 			MaxConcurrentCalls: concurrency,
+			Budget:             newBudget(),
 			DrainTimeout:       5 * time.Second,
 			Log:                slog.New(slog.DiscardHandler),
 		}),

@@ -127,6 +127,7 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 				Functions:          set,
 				Transport:          newPool(t),
 				MaxConcurrentCalls: 16,
+				Budget:             newBudget(),
 				DrainTimeout:       5 * time.Second,
 				Log:                slog.New(slog.DiscardHandler),
 				Bus:                bus,

@@ -2,8 +2,11 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 const (
@@ -100,4 +103,37 @@ func (c Call) describeFailure() string {
 		return "The last failed call got no complete response."
 	}
 	return fmt.Sprintf("The last failed call returned status %d.", c.Status)
+}
+
+// describeHangingSubscribers reports the functions that keep deliveries of events open. A handler may be meant to take
+// long, so that is only worth a note until an edge refuses events.
+func describeHangingSubscribers(in *Installation) (issues, notes []Issue) {
+	deliveries, blocksEvents := map[string]int{}, map[string]bool{}
+	for _, p := range in.Processes {
+		for _, subscriber := range p.Status.GetHangingSubscribers() {
+			name := subscriber.GetFunction()
+			deliveries[name] += int(subscriber.GetDeliveries())
+			blocksEvents[name] = blocksEvents[name] || subscriber.GetRefusesEvents()
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(deliveries)) {
+		issue := Issue{
+			Kind:     SubscriberHangs,
+			Severity: Note,
+			Function: name,
+			Text: fmt.Sprintf("%s has had %s open for more than 10s.", name,
+				userinput.FormatCount(deliveries[name], "event")),
+			Reason: "Publishers wait for it, and an edge refuses all events once too many are open.",
+			Remedy: fmt.Sprintf("Run %s to see why its handler does not respond. Lower its DefaultPublish.HttpTimeout, "+
+				"or use a stream for long work.", in.Suggest.Command("logs", name)),
+		}
+		if !blocksEvents[name] {
+			notes = append(notes, issue)
+			continue
+		}
+		issue.Severity = Warning
+		issue.Reason = "In the last minute, an edge has refused events with 429, also those for other subscribers."
+		issues = append(issues, issue)
+	}
+	return issues, notes
 }

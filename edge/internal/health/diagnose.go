@@ -29,8 +29,10 @@ const (
 	NoTrustedProxy       Kind = "no-trusted-proxy"
 	UnresolvedProxy      Kind = "unresolved-proxy"
 	ForwardedCallRefused Kind = "forwarded-call-refused"
+	PublisherRefused     Kind = "publisher-refused"
 	AmbiguousDNSName     Kind = "ambiguous-dns-name"
 	KeepsWaking          Kind = "wake-loop"
+	SubscriberHangs      Kind = "subscriber-hangs"
 	NonVoter             Kind = "non-voter"
 	StateMismatch        Kind = "state-mismatch"
 )
@@ -229,8 +231,9 @@ func checkFunctions(in *Installation, _ time.Time) Check {
 	if in.Stopped > 0 {
 		check.Summary += fmt.Sprintf(", %d stopped", in.Stopped)
 	}
-	check.Issues = findWakeLoops(in)
-	check.Notes = slices.Concat(describeVanishedFunctions(in), describeScalerNotes(in),
+	hangingIssues, hangingNotes := describeHangingSubscribers(in)
+	check.Issues = append(findWakeLoops(in), hangingIssues...)
+	check.Notes = slices.Concat(hangingNotes, describeVanishedFunctions(in), describeScalerNotes(in),
 		describeAmbiguousShortNames(in.AmbiguousShortNames))
 	if in.Asleep > 0 {
 		check.Summary += " (sleeping functions are not tested)"

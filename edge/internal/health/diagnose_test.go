@@ -182,6 +182,24 @@ func TestRefusalsAreNotedWithTheirCallers(t *testing.T) {
 	}
 }
 
+func TestHangingSubscriberIsProblemOnceEventsAreRefused(t *testing.T) {
+	t.Parallel()
+	for _, refusesEvents := range []bool{false, true} {
+		in := healthyInstallation()
+		in.Processes[0].Status.HangingSubscribers = []*wire.HangingSubscriber{
+			{Function: "cache", Deliveries: 7, RefusesEvents: refusesEvents},
+		}
+		got := checkFunctions(in, now)
+		want, other := got.Notes, got.Issues
+		if refusesEvents {
+			want, other = got.Issues, got.Notes
+		}
+		if len(want) != 1 || len(other) != 0 || !strings.HasPrefix(want[0].Text, "cache has had 7 events open") {
+			t.Errorf("with refused events %t, checkFunctions() = %+v, want one entry that names cache", refusesEvents, got)
+		}
+	}
+}
+
 func TestNonVoterIsNotedWithoutFailingTheCheck(t *testing.T) {
 	t.Parallel()
 	in := healthyInstallation()

@@ -53,7 +53,9 @@ func (e *Edge) ProcessStatus() *wire.ProcessStatus {
 	status.Access.UntrustedProxy = e.Status.API.UntrustedProxy()
 	status.Access.ForwardedRefusals = e.Functions.ForwardedRefusals(time.Now())
 	status.Access.OtherAddressRefusals = e.Functions.OtherAddressRefusals(time.Now())
+	status.Access.PublisherRefusals = e.Functions.PublisherRefusals(time.Now())
 	status.Access.KeyFileProblems = slices.Concat(e.Status.API.CallerKeys.Problems(), e.Status.API.OperatorKeys.Problems())
+	status.HangingSubscribers = e.EventPublisher.HangingSubscribers()
 	status.Wakers = e.Functions.Wakers()
 	return status
 }

@@ -105,6 +105,13 @@ func (p *Pool) Take(c Caller, n int64) error {
 	return nil
 }
 
+// Overdraw counts n units that are already in use, even beyond the capacity. Release them for the zero Caller.
+func (p *Pool) Overdraw(n int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.totalInUse += n
+}
+
 // Release returns n units that c has taken.
 func (p *Pool) Release(c Caller, n int64) {
 	p.mu.Lock()
