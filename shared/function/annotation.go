@@ -178,7 +178,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	spec.DependsOn = reader.stringList(AnnotationDependsOn)
 	spec.DefaultVisibility = reader.readDefaultVisibility()
 	spec.DefaultTrust = reader.readDefaultTrust()
-	spec.SubscribeEvents = reader.readSubscriptions(spec.DefaultVisibility)
+	spec.SubscribeEvents, spec.EventsWithoutPrefix = reader.readSubscriptions(spec.DefaultVisibility)
 	var allRulesUnderstood bool
 	spec.PathsStartWithVisibility, allRulesUnderstood = reader.pathRules()
 	if !allRulesUnderstood {

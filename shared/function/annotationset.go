@@ -138,10 +138,9 @@ func cutVisibilityPrefix(item string) (rest string, v Visibility, ok bool) {
 // readSubscriptions reads SlimFaas/SubscribeEvents. A prefix that is not a visibility stays part of the
 // event's name, whereas SlimFaas for .NET drops it. S3 events (`s3:ObjectCreated:Put`), URNs and Redis
 // keyspace events all contain colons.
-func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription {
+func (a annotationSet) readSubscriptions(defaultValue Visibility) (subscriptions []Subscription, withoutPrefix []string) {
 	items, _ := a.listItems(AnnotationSubscribeEvents)
 	a.warnPublicAfterPrivate(AnnotationSubscribeEvents, items, defaultValue)
-	var subscriptions []Subscription
 	for _, item := range items {
 		name, v, ok := cutVisibilityPrefix(item)
 		if !ok {
@@ -156,9 +155,13 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription
 		if strings.Contains(name, "*") || strings.HasSuffix(name, ".#") || strings.HasSuffix(name, ".>") {
 			a.warnPattern(AnnotationSubscribeEvents, name, "list each event by its name")
 		}
+		isFirst := !slices.ContainsFunc(subscriptions, func(s Subscription) bool { return s.Name == name })
+		if !ok && v == Public && isFirst {
+			withoutPrefix = append(withoutPrefix, name)
+		}
 		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
 	}
-	return subscriptions
+	return subscriptions, withoutPrefix
 }
 
 // warnPublicAfterPrivate warns about a list of subscriptions such as `Private:paid,refunded`, whose keyword seems to

@@ -265,6 +265,14 @@ func (s Specification) Subscription(name string) (Subscription, bool) {
 	return Subscription{}, false
 }
 
+// HasPrefixFor reports whether the function subscribes to an event or stream of this name, and states who may publish.
+func (s Specification) HasPrefixFor(name string) bool {
+	_, isEvent := s.Subscription(name)
+	_, isStream := s.StreamSubscription(name)
+	return (isEvent || isStream) && !slices.Contains(s.EventsWithoutPrefix, name) &&
+		!slices.Contains(s.StreamsWithoutPrefix, name)
+}
+
 // MaxTries returns the maximum number of attempts of an async call.
 func (s Specification) MaxTries() int { return s.Configuration.DefaultAsync.MaxTries() }
 

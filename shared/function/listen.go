@@ -99,6 +99,7 @@ func (a annotationSet) readPorts(spec *Specification) {
 	spec.TCPOnly = len(items) > 0 && !spec.hasOwnHTTPAddress()
 	if spec.TCPOnly && len(spec.SubscribeEvents) > 0 {
 		spec.SubscribeEvents = nil
+		spec.EventsWithoutPrefix = nil
 		a.diag.addWarning("%s is ignored: events are HTTP requests, and %s has only TCP ports; add an HTTP port to it",
 			AnnotationSubscribeEvents, AnnotationListen)
 	}

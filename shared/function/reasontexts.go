@@ -8,6 +8,9 @@ const (
 	ReasonAsleep = "it sleeps: nobody calls it"
 	// ReasonPrivatePath says why a subscriber did not get an event.
 	ReasonPrivatePath = "skipped: the publisher is external, and SlimFaas/PathsStartWithVisibility makes the path private"
+	// ReasonPublisherRefused is like ReasonPrivatePath.
+	ReasonPublisherRefused = "skipped: SlimFaas/RequireKey or SlimFaas/Host refuses the publisher, and the subscription " +
+		"does not say Public:"
 )
 
 // HowToStartStopped names the commands that end a manual stop. `slimfaas wake` is not among them, because it fails

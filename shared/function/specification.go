@@ -36,6 +36,8 @@ type Specification struct {
 	// DependsOn names the dependencies that must be ready before this function starts.
 	DependsOn       []string       `json:"DependsOn,omitempty" ref:"SlimFaas/DependsOn"`
 	SubscribeEvents []Subscription `json:"SubscribeEvents,omitempty"`
+	// EventsWithoutPrefix (extension) names those of SubscribeEvents that are public only by DefaultVisibility.
+	EventsWithoutPrefix []string `json:"EventsWithoutPrefix,omitempty"`
 	// SubscribeStreams lists the streams whose messages the function receives, each of them once.
 	SubscribeStreams []StreamSubscription `json:"SubscribeStreams,omitempty"`
 	// StreamsWithoutPrefix (extension) names those of SubscribeStreams that are public only by DefaultVisibility.

@@ -267,7 +267,7 @@ sections:
           - {name: DefaultSync.HttpTimeout, type: duration, default: "120", description: "How long a sync call waits for a cold start, and for the response headers. It does not limit a streamed response. It limits the wait for the headers of an accepted [gRPC call](../guides/grpc.md#give-your-calls-a-deadline) only if it is set."}
           - {name: "DefaultSync.{TimeoutRetries,HttpStatusRetries}", type: array, description: "Accepted but ignored, because sync calls are not retried."}
           - {name: "Default{Async,Publish}.HttpTimeout", type: duration, default: "120", description: "The timeout of one attempt. For an async call, this includes the wait for a callback."}
-          - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, and `[]` disables retries."}
+          - {name: "Default{Async,Publish}.TimeoutRetries", type: array of durations, default: "[2, 4, 8]", description: "The delay before each retry. The default makes four attempts in all, or nine for a call from `AsyncPaths`, and `[]` disables retries."}
           - {name: "Default{Async,Publish}.HttpStatusRetries", type: array of statuses, default: "[500, 502, 503, 504]", description: "The statuses that are retried. An attempt without a response is always retried. For an async call, 503 means that the function is [busy](../guides/async-calls.md#busy-functions) and uses up no attempt at first, unless the annotation contains `TimeoutRetries` or lists 503 in this field."}
           - {name: "Default{Async,Publish}.HttpStatusSuccess", type: array of statuses, description: "Statuses that count as success in addition to 2xx and 304, such as `[302, 303]`."}
           - {name: DefaultAsync.WaitForCallback, type: boolean, unset: "depends on the call", description: "With `true`, a 202 response means that the function reports the result in a callback. With `false`, 202 completes the call. If it is not set, only calls from `/async-function` and streams wait for a callback."}
@@ -417,6 +417,7 @@ sections:
         description: >-
           Turns requests for these paths into async calls if they arrive under a name from `SlimFaas/Host`, or on an HTTP port
           of the function. GET, HEAD and OPTIONS remain sync calls. The caller gets 202, or the status after `=`. Case is ignored.
+          Unless `TimeoutRetries` is set, these calls are [retried for 31 hours](../guides/webhooks.md#when-your-function-fails).
       - name: SlimFaas/AsyncExcept
         type: list
         example: /hooks/check,?validationToken,header:aeg-event-type=SubscriptionValidation
@@ -471,7 +472,8 @@ sections:
         dotnet: true
         description: >-
           Subscribes the function to these events. Each of its ready replicas receives them. The prefix `Public:` or `Private:`
-          determines whether external callers may publish the event to this function. Without a prefix, `DefaultVisibility` applies.
+          determines whether external callers may publish the event to this function. Without a prefix, `DefaultVisibility` applies,
+          and so do [`RequireKey` and `Host`](../concepts/access-control.md#events-and-streams).
       - name: SlimFaas/EventsWake
         type: boolean
         default: "false"
@@ -485,9 +487,9 @@ sections:
           Subscribes the function to these streams. SlimFaas stores their messages, wakes the function, and delivers each message to
           one replica as an async call. A name has 1 to 256 letters, digits, `-`, `_` and `.`. The prefix `Public:` or `Private:`
           determines whether external callers may publish to the stream, and all subscribers must agree on it. Without a prefix,
-          `DefaultVisibility` applies, but the function also joins a private stream of its namespace that exists already.
-          After a prefix and a name, `:BroadcastAll` or `:BroadcastAny` delivers each message to
-          [every ready replica](../guides/streams.md#broadcast-to-every-replica), as in `Public:news:BroadcastAll`. The default is
+          `DefaultVisibility`, [`RequireKey` and `Host`](../concepts/access-control.md#events-and-streams) apply, and the function
+          also joins a private stream of its namespace that exists already. After a name, `:BroadcastAll` or `:BroadcastAny` delivers each message to
+          [every ready replica](../guides/streams.md#broadcast-to-every-replica), as in `news:BroadcastAll`. The default is
           `:Single`.
       - name: SlimFaas/StreamMaxAge
         type: duration

@@ -36,7 +36,6 @@ const (
 	ManageCall       // read the status of an async call, or cancel it
 	ReadResult       // read the stored response to an async call
 	ReachSubscriber  // have an event delivered to a function
-	DeliverMessage   // have an external publisher's stream message delivered to a function
 	DelayFreely      // delay an async call beyond EDGE_KEYLESS_MAX_DELAY
 	ExceedQuota      // be exempt from the per-caller limits
 	ChooseNamespace  // use the data of any namespace
@@ -83,8 +82,6 @@ type Resource struct {
 	IsStreamDelivery bool
 	// HasPrivatePath marks an async call whose path is private, whatever Path says.
 	HasPrivatePath bool
-	// Subscription is the target of a stream message.
-	Subscription *StreamSubscription
 	// Event is the name of an event.
 	Event string
 	// Namespace is the namespace that a data request asks for, if any.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 // A Decision is the result of Decide. The zero value denies.
@@ -56,8 +57,6 @@ func Decide(p *Principal, action Action, r Resource) Decision {
 		return decideSubscriber(p, r)
 	case UseStreams:
 		return decideStore(p, p.settings.PublicStreams)
-	case DeliverMessage:
-		return decideMessage(r)
 	case UseData:
 		return decideData(p, r)
 	case RegisterWorker:
@@ -99,8 +98,7 @@ func decideCall(p *Principal, r Resource) Decision {
 	needsKey := spec.RequireKey && !r.IsPreflight
 	// A proxy may ask for a login only at the function's own address. A required key protects it at every address.
 	if isPublic && r.BypassesOwnAddress && !spec.RequireKey {
-		// No public proxy leads to a stack's port, but a development server does, with its browser's headers.
-		if p.isOperator || p.onStackPort || p.isInternalTo(r.Function) {
+		if p.usesAnyAddress() || p.isInternalTo(r.Function) {
 			return Allow
 		}
 		return DenyOtherAddress
@@ -114,13 +112,24 @@ func decideCall(p *Principal, r Resource) Decision {
 		return Deny
 	case !needsKey:
 		return Allow
-	case p.KeyHolder == "":
+	}
+	return decideKey(spec, p.KeyHolder)
+}
+
+// decideKey applies SlimFaas/RequireKey. holder is empty without a valid key.
+func decideKey(spec *function.Specification, holder string) Decision {
+	switch {
+	case holder == "":
 		return DenyNoKey
-	case len(spec.KeyHolders) > 0 && !slices.Contains(spec.KeyHolders, p.KeyHolder):
+	case len(spec.KeyHolders) > 0 && !slices.Contains(spec.KeyHolders, holder):
 		return DenyKeyHolder
 	}
 	return Allow
 }
+
+// usesAnyAddress reports whether the principal may call a function outside its own address without being internal. No
+// public proxy leads to a stack's port, but a development server does, with its browser's headers.
+func (p *Principal) usesAnyAddress() bool { return p.isOperator || p.onStackPort }
 
 // decideConnect decides on a TCP port, where the function's visibility does not matter.
 func decideConnect(p *Principal, r Resource) Decision {
@@ -168,10 +177,38 @@ func decideSubscriber(p *Principal, r Resource) Decision {
 		return Allow
 	case subscription.Visibility != function.Public && !p.isInternalTo(r.Function):
 		return Deny
-	case r.Function.Spec().IsExplicitlyPrivate(r.Path):
-		return DenyPrivatePath
 	}
-	return Allow
+	return DecideEventDelivery(r.Function.Spec(), r.Event, r.Path, p.Publisher(!p.isInternalTo(r.Function)))
+}
+
+// DecideEventDelivery applies a subscriber's own rules to an event that its subscription has admitted.
+func DecideEventDelivery(spec *function.Specification, event, path string, publisher *wire.Publisher) Decision {
+	return decidePublisher(spec, path, publisher, slices.Contains(spec.EventsWithoutPrefix, event))
+}
+
+// decidePublisher keeps events and stream messages from leading past a function's private paths, its keys, or a login
+// at its host name. A subscription that says Public: waives the last two.
+func decidePublisher(spec *function.Specification, path string, publisher *wire.Publisher, lacksPrefix bool) Decision {
+	keys := publisher.GetKeys()
+	switch {
+	case !publisher.GetExternal() && !publisher.GetForwarded():
+		return Allow
+	case spec.IsExplicitlyPrivate(path):
+		return DenyPrivatePath
+	case !lacksPrefix, keys == nil:
+		return Allow
+	case spec.RequireKey:
+		return decideKey(spec, keys.GetHolder())
+	case !spec.HasOwnHost, !publisher.GetExternal(), keys.GetHolder() != "", keys.GetUsesAnyAddress():
+		return Allow
+	}
+	return DenyOtherAddress
+}
+
+// RefusesPublisher reports whether the decision on an event or a stream message is due to the subscriber's keys or
+// host name.
+func (d Decision) RefusesPublisher() bool {
+	return d == DenyNoKey || d == DenyKeyHolder || d == DenyOtherAddress
 }
 
 // decideStore decides on data and streams, which are for internal callers unless a setting makes them public.

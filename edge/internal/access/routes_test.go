@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/edge/internal/events"
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
@@ -182,6 +183,7 @@ func (e *edge) registerEvents() {
 	publisher := events.NewPublisher(events.Options{
 		Functions:        e.Functions,
 		Transport:        pool,
+		Budget:           newBudget(),
 		RecentDeliveries: &recent.AttemptLog{},
 		Log:              discardLog,
 	})
@@ -204,7 +206,8 @@ func (q fakeQueue) Publish(_ context.Context, m *wire.PublishMessage) (*wire.OpR
 	}
 	stored.Headers = append(stored.Headers, &wire.Header{Name: wire.HeaderStreamName, Values: []string{m.GetStream()}})
 	q.admittedAs = m.GetCaller().GetNamespace()
-	if shop, _ := q.Functions.Get("shop"); !storedrequest.PrepareStreamMessage(stored, shop.Record(), shop.Spec()) {
+	shop, _ := q.Functions.Get("shop")
+	if storedrequest.PrepareStreamMessage(stored, shop.Record(), shop.Spec()) != access.Allow {
 		q.admittedAs = "dead"
 	}
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil

@@ -1,6 +1,11 @@
 package access
 
-import "github.com/slimfaas/slimfaas/shared/function"
+import (
+	"slices"
+
+	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
+)
 
 // A StreamSubscription is a function's subscription to a stream, at the time of a delivery.
 type StreamSubscription struct {
@@ -10,22 +15,21 @@ type StreamSubscription struct {
 	IsDeclaredButUnlisted bool
 }
 
-// decideMessage decides on an external publisher's message. The queue admits only subscribers that agree with a
-// stream's visibility, but a function may have become private since, and no annotation ends a subscription that an
-// operator has made.
-func decideMessage(r Resource) Decision {
-	if r.Subscription == nil {
-		return Deny
-	}
-	spec := r.Subscription.Spec
-	declared, isDeclared := spec.StreamSubscription(r.Subscription.Stream)
+// DecideMessage decides on the delivery of a stream message to a path. The queue admits only subscribers that agree
+// with a stream's visibility, but a function may have become private since, and no annotation ends a subscription that
+// an operator has made.
+func (s StreamSubscription) DecideMessage(path string, publisher *wire.Publisher) Decision {
+	declared, isDeclared := s.Spec.StreamSubscription(s.Stream)
+	isPublic := s.Spec.PathVisibility(path) == function.Public && !s.Spec.RequireKey
 	switch {
-	case spec.IsExplicitlyPrivate(r.Path):
-		return Deny
 	case isDeclared:
-		return allowIf(declared.Visibility == function.Public)
-	case r.Subscription.IsDeclaredButUnlisted:
-		return Allow
+		isPublic = declared.Visibility == function.Public
+	case s.IsDeclaredButUnlisted:
+		isPublic = true
 	}
-	return allowIf(spec.PathVisibility(r.Path) == function.Public && !spec.RequireKey)
+	if publisher.GetExternal() && !isPublic {
+		return Deny
+	}
+	lacksPrefix := !isDeclared || slices.Contains(s.Spec.StreamsWithoutPrefix, s.Stream)
+	return decidePublisher(s.Spec, path, publisher, lacksPrefix)
 }

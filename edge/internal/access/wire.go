@@ -75,16 +75,18 @@ func (p *Principal) StreamCaller() (caller *wire.StreamCaller, ok bool) {
 	return caller, ok
 }
 
-// PublisherOf returns what a stored message records about the caller that has published it.
-func PublisherOf(caller *wire.StreamCaller) *wire.Publisher {
-	return &wire.Publisher{External: !caller.GetInternal() && !caller.GetTrusted()}
+// Publisher returns what the edges that deliver the principal's event or stream message must know about it.
+func (p *Principal) Publisher(isExternal bool) *wire.Publisher {
+	publisher := &wire.Publisher{External: isExternal, Forwarded: p.IsForwarding()}
+	if publisher.GetExternal() || publisher.GetForwarded() {
+		publisher.Keys = &wire.PublisherKeys{Holder: p.KeyHolder, UsesAnyAddress: p.usesAnyAddress()}
+	}
+	return publisher
 }
 
-// EventPublisher returns what an event tells the edges that deliver it about its publisher. A replica's event reaches
-// one namespace, so one value holds for all subscribers.
-func (p *Principal) EventPublisher() *wire.Publisher {
-	return &wire.Publisher{External: !p.isInternalToAny()}
-}
+// EventPublisher returns the Publisher of an event. A replica's event reaches one namespace, so one value holds for all
+// subscribers.
+func (p *Principal) EventPublisher() *wire.Publisher { return p.Publisher(!p.isInternalToAny()) }
 
 // DataNamespace returns the namespace of the principal's data, which is empty for SlimFaas's own. ok is false if it is
 // not known.

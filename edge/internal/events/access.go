@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// skippedSubscriber is a subscriber that an event would reach at another path, or from another namespace.
+// skippedSubscriber is a subscriber that an event would reach at another path, with a key, or from another namespace.
 type skippedSubscriber struct {
-	name     string
+	function *replica.Function
 	decision access.Decision
 }
 
@@ -29,33 +29,49 @@ func (p *Publisher) permittedSubscribers(
 		switch decision {
 		case access.Allow:
 			permitted = append(permitted, f)
-		case access.DenyPrivatePath, access.DenyOtherNamespace:
-			skipped = append(skipped, skippedSubscriber{f.Name(), decision})
+		case access.Deny:
 		default:
+			skipped = append(skipped, skippedSubscriber{f, decision})
 		}
 	}
 	return permitted, skipped
 }
 
-// recordSkipped adds the event to the recent activity of skipped subscribers, and counts those with a private path.
-// The publisher is not told.
-func (p *Publisher) recordSkipped(event string, skipped []skippedSubscriber) {
+// recordSkipped adds the event to the recent activity of skipped subscribers. The publisher is not told.
+func (p *Publisher) recordSkipped(event string, publisher *wire.Publisher, skipped []skippedSubscriber) {
 	for _, s := range skipped {
+		name := s.function.Name()
 		if s.decision == access.DenyOtherNamespace {
-			p.opts.RecentDeliveries.AddNamespaceSkip(s.name, event, time.Now().UnixMilli())
+			p.opts.RecentDeliveries.AddNamespaceSkip(name, event, time.Now().UnixMilli())
 			continue
 		}
-		p.skippedCount.Add(1)
 		p.opts.RecentDeliveries.AddEvent(event, time.Now().UnixMilli(),
-			[]*wire.EventResult{{Function: s.name, Error: function.ReasonPrivatePath, Skipped: true}})
+			[]*wire.EventResult{{Function: name, Error: p.countRefusal(event, publisher, s), Skipped: true}})
 	}
 }
 
-// SkippedCount returns how often a subscriber was skipped because an event's path is private to it.
+// countRefusal counts a subscriber whose own rules refuse an event, and returns the reason.
+func (p *Publisher) countRefusal(event string, publisher *wire.Publisher, s skippedSubscriber) (reason string) {
+	p.skippedCount.Add(1)
+	if !s.decision.RefusesPublisher() {
+		return function.ReasonPrivatePath
+	}
+	s.function.RecordPublisherRefusal(event, publisher.GetKeys().GetHolder(), time.Now())
+	return function.ReasonPublisherRefused
+}
+
+// SkippedCount returns how often a subscriber was skipped because of its private paths, its keys or its host name.
 func (p *Publisher) SkippedCount() uint64 { return p.skippedCount.Load() }
 
-// hasBecomePrivate reports whether the event's path is now closed to its publisher. A rule can arrive while the
-// subscriber wakes or a retry waits, or reach a helper before the origin.
-func (d *delivery) hasBecomePrivate() bool {
-	return d.request.GetPublisher().GetExternal() && d.fn.Spec().IsExplicitlyPrivate(d.request.GetPath())
+// skipIfRefused records the delivery as skipped, and returns true, if the subscriber's rules now refuse the event. A
+// rule can arrive while the subscriber wakes or a retry waits, or reach a helper before the origin.
+func (d *delivery) skipIfRefused() bool {
+	publisher := d.request.GetPublisher()
+	decision := access.DecideEventDelivery(d.fn.Spec(), d.eventName, d.request.GetPath(), publisher)
+	if decision == access.Allow {
+		return false
+	}
+	d.result.Error = d.publisher.countRefusal(d.eventName, publisher, skippedSubscriber{d.fn, decision})
+	d.result.Skipped = true
+	return true
 }

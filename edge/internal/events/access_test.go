@@ -122,3 +122,33 @@ type wakerFunc func(context.Context, *replica.Function, time.Duration) error
 func (wake wakerFunc) WakeAndWait(ctx context.Context, f *replica.Function, timeout time.Duration) error {
 	return wake(ctx, f, timeout)
 }
+
+func TestAnonymousEventSkipsSubscriberWithHost(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		fx := newFixture(t, 4)
+		respond := func(http.ResponseWriter, *http.Request) {}
+		subscribe := func(name, item string) {
+			spec, _ := function.Parse(name, map[string]string{
+				function.AnnotationHost:            name + ".example",
+				function.AnnotationSubscribeEvents: item,
+			})
+			fx.addFunction(name, spec, respond)
+		}
+		subscribe("closed", "e")
+		subscribe("open", "Public:e")
+		if results := <-fx.startPublishing("e", false); len(results) != 1 || results[0].GetFunction() != "open" {
+			t.Errorf("an external publisher reached %v, want only open", results)
+		}
+		if results := <-fx.startPublishing("e", true); len(results) != 2 {
+			t.Errorf("an internal publisher reached %v, want both", results)
+		}
+		refusals := fx.functions.PublisherRefusals(time.Now())
+		if len(refusals) != 1 || refusals[0].GetFunction() != "closed" || refusals[0].GetSubscription() != "e" {
+			t.Errorf("PublisherRefusals() = %v, want that of closed for e", refusals)
+		}
+		subscribe("closed", "Public:e")
+		if refusals := fx.functions.PublisherRefusals(time.Now()); len(refusals) > 0 {
+			t.Errorf("PublisherRefusals() after the owner has written Public: = %v, want none", refusals)
+		}
+	})
+}

@@ -72,3 +72,25 @@ func otherAddressNotes(edges []Process) (notes []Issue) {
 	}
 	return notes
 }
+
+// publisherNotes reports the functions whose keys or host name have kept an event or a stream message from them.
+func publisherNotes(edges []Process) (notes []Issue) {
+	for _, refusal := range refusalsOf(edges, (*wire.AccessSettings).GetPublisherRefusals) {
+		name, subscription, publisher := refusal.GetFunction(), refusal.GetSubscription(), "without an API key"
+		if refusal.GetCaller() != "" {
+			publisher = "with the API key " + refusal.GetCaller()
+		}
+		notes = append(notes, Issue{
+			Kind:     PublisherRefused,
+			Severity: Note,
+			Function: name,
+			Text: "In the last 24 hours, " + name + " has refused an event or message of " + subscription +
+				" from a publisher " + publisher + ".",
+			Reason: "A subscription without a prefix follows the function's SlimFaas/RequireKey. With only SlimFaas/Host, " +
+				"it refuses external publishers that have no key.",
+			Remedy: "If the publisher is yours, give it a key that the function accepts, or subscribe to Public:" +
+				subscription + " to admit everyone. Refused stream messages are dead letters, which you can then redrive.",
+		})
+	}
+	return notes
+}

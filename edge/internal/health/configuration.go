@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -81,7 +82,7 @@ func checkSecurity(in *Installation, _ time.Time) Check {
 	edges, unchecked := in.reporting(Edge)
 	check := Check{Summary: "API keys are configured, and data and workers are restricted", Unchecked: unchecked}
 	check.Issues = keyFileIssues(edges)
-	check.Notes = append(forwardedCallNotes(edges), otherAddressNotes(edges)...)
+	check.Notes = slices.Concat(forwardedCallNotes(edges), otherAddressNotes(edges), publisherNotes(edges))
 	var exposed, local nameGroups[Kind]
 	var untrustedProxy string
 	for _, edge := range edges {

@@ -170,12 +170,15 @@ func TestRefusalsAreNotedWithTheirCallers(t *testing.T) {
 		HasApiKeys:           true,
 		ForwardedRefusals:    []*wire.Refusal{{Function: "api", Caller: "web"}},
 		OtherAddressRefusals: []*wire.Refusal{{Function: "shop", Caller: "172.18.0.9", OwnAddress: "shop.example"}},
+		PublisherRefusals:    []*wire.Refusal{{Function: "deploy", Caller: "partner", Subscription: "news"}},
 	})(in)
 	got := checkSecurity(in, now)
-	if len(got.Issues) != 0 || len(got.Notes) != 2 {
-		t.Fatalf("checkSecurity() = %+v, want two notes and no issue", got)
+	if len(got.Issues) != 0 || len(got.Notes) != 3 {
+		t.Fatalf("checkSecurity() = %+v, want three notes and no issue", got)
 	}
-	for _, want := range []string{"api has refused a request that web sent", "caller 172.18.0.9", "use shop.example"} {
+	for _, want := range []string{
+		"api has refused a request that web sent", "caller 172.18.0.9", "use shop.example", "the API key partner", "Public:news",
+	} {
 		if !strings.Contains(fmt.Sprint(got.Notes), want) {
 			t.Errorf("notes = %v, want %q in them", got.Notes, want)
 		}

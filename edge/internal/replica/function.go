@@ -31,7 +31,7 @@ type Function struct {
 	wakingCall, lastCall atomic.Pointer[notedCall] // see NoteCall
 
 	// The last refusals that `slimfaas doctor` reports.
-	lastForwardedRefusal, lastOtherAddressRefusal atomic.Pointer[refusal]
+	lastForwardedRefusal, lastOtherAddressRefusal, lastPublisherRefusal atomic.Pointer[refusal]
 
 	// Calls counts the calls that have ended on this edge.
 	Calls counters.Function

@@ -14,8 +14,9 @@ const refusalReportTTL = 24 * time.Hour
 
 // A refusal is a call that was denied for a reason that may surprise the function's owner.
 type refusal struct {
-	at     time.Time
-	caller string // the name of a function or job, or else an address
+	at           time.Time
+	caller       string // as in wire.Refusal
+	subscription string // the event or stream of a publisher
 }
 
 func (f *Function) newRefusal(caller netip.Addr, now time.Time) *refusal {
@@ -83,6 +84,24 @@ func (s *Set) OtherAddressRefusals(now time.Time) (refusals []*wire.Refusal) {
 		if last := f.lastOtherAddressRefusal.Load(); last.isRecent(now) && f.HasOwnAddress() && !f.Spec().RequireKey {
 			refusals = append(refusals, &wire.Refusal{Function: f.Name(), Caller: last.caller, OwnAddress: f.ownAddress()})
 		}
+	}
+	return refusals
+}
+
+// RecordPublisherRefusal notes that the function's keys or host name kept an event or a stream message from it.
+// keyHolder is empty if the publisher had no key.
+func (f *Function) RecordPublisherRefusal(subscription, keyHolder string, now time.Time) {
+	f.lastPublisherRefusal.Store(&refusal{at: now, caller: keyHolder, subscription: subscription})
+}
+
+// PublisherRefusals returns the last such refusal of each function that has had one recently, and still has such rules.
+func (s *Set) PublisherRefusals(now time.Time) (refusals []*wire.Refusal) {
+	for _, f := range s.All() {
+		last, spec := f.lastPublisherRefusal.Load(), f.Spec()
+		if !last.isRecent(now) || (!spec.RequireKey && !spec.HasOwnHost) || spec.HasPrefixFor(last.subscription) {
+			continue
+		}
+		refusals = append(refusals, &wire.Refusal{Function: f.Name(), Caller: last.caller, Subscription: last.subscription})
 	}
 	return refusals
 }

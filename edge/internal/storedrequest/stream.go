@@ -20,25 +20,26 @@ func TakeCredentials(stored *wire.StoredRequest) (credentials []*wire.Header) {
 	return credentials
 }
 
+// StreamName returns the name of the stream whose message is being delivered.
+func StreamName(stored *wire.StoredRequest) string { return headerValue(stored, wire.HeaderStreamName) }
+
 // PrepareStreamMessage applies the access rules of events to a stream message that is about to be sent to a function.
-// It restores the credentials that the function may have, and reports whether the function may have the message. Any
-// other request is left as it is.
-func PrepareStreamMessage(stored *wire.StoredRequest, record *wire.FunctionRecord, spec *function.Specification) bool {
+// It restores the credentials that the function may have, and decides whether the function may have the message. Any
+// other request is left as it is, and allowed.
+func PrepareStreamMessage(
+	stored *wire.StoredRequest, record *wire.FunctionRecord, spec *function.Specification,
+) access.Decision {
 	publisher := stored.GetPublisher()
 	if publisher == nil {
-		return true
+		return access.Allow
 	}
 	if publisher.GetCredentialsNamespace() == record.GetNamespace() {
 		stored.Headers = append(stored.Headers, publisher.GetCredentials()...)
 	}
-	if !publisher.GetExternal() {
-		return !publisher.GetForwarded() || !spec.IsExplicitlyPrivate(stored.GetPath())
-	}
 	subscription := access.StreamSubscription{
-		Stream:                headerValue(stored, wire.HeaderStreamName),
+		Stream:                StreamName(stored),
 		Spec:                  spec,
 		IsDeclaredButUnlisted: publisher.GetSubscribedByAnnotation() && !record.HasStreamList(),
 	}
-	resource := access.Resource{Path: stored.GetPath(), Subscription: &subscription}
-	return access.Decide(&access.Principal{}, access.DeliverMessage, resource) == access.Allow
+	return subscription.DecideMessage(stored.GetPath(), publisher)
 }

@@ -3,6 +3,7 @@ package storedrequest
 import (
 	"testing"
 
+	"github.com/slimfaas/slimfaas/edge/internal/access"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -45,7 +46,7 @@ func TestExternalMessageReachesOnlyPublicSubscribers(t *testing.T) {
 				Publisher: &wire.Publisher{External: isExternal},
 				Headers:   []*wire.Header{{Name: wire.HeaderStreamName, Values: []string{"orders"}}},
 			}
-			got := PrepareStreamMessage(stored, &wire.FunctionRecord{ListsStreams: true}, &spec)
+			got := PrepareStreamMessage(stored, &wire.FunctionRecord{ListsStreams: true}, &spec) == access.Allow
 			if got != (c.want || !isExternal) {
 				t.Errorf("%v, external publisher %t: allowed is %t", c.annotations, isExternal, got)
 			}
@@ -67,7 +68,7 @@ func TestIncompleteRecordAdmitsOnlyDeclaredSubscriptions(t *testing.T) {
 			Publisher: &wire.Publisher{External: true, SubscribedByAnnotation: c.byAnnotation},
 			Headers:   []*wire.Header{{Name: wire.HeaderStreamName, Values: []string{"orders"}}},
 		}
-		if got := PrepareStreamMessage(stored, &wire.FunctionRecord{}, &spec); got != c.want {
+		if got := PrepareStreamMessage(stored, &wire.FunctionRecord{}, &spec) == access.Allow; got != c.want {
 			t.Errorf("%+v: PrepareStreamMessage() = %t, want %t", c, got, c.want)
 		}
 	}

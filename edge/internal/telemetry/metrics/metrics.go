@@ -100,7 +100,8 @@ var (
 		"Parts of an event fan-out offered to other edges, by outcome: helped (the other edge delivered it), not_taken (it "+
 			"did not accept) or silent (it stopped reporting).", []string{"outcome"}, nil)
 	skippedSubscribersDesc = prometheus.NewDesc("slimfaas_edge_event_subscribers_skipped_total",
-		"Subscribers that did not get an external publisher's event, because a Private rule covers its path.", nil, nil)
+		"Subscribers that did not get an external publisher's event, because of a Private rule for its path, "+
+			"SlimFaas/RequireKey or SlimFaas/Host.", nil, nil)
 	eventsDesc = prometheus.NewDesc("slimfaas_edge_events_total",
 		"Events published on this edge, by outcome: delivered, failed (on at least one replica) or unheard (no replica was "+
 			"ready).",
