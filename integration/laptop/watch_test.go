@@ -205,6 +205,42 @@ func TestWatchSkipsExcludedFunctionAndSendsStopSignal(t *testing.T) {
 	}
 }
 
+// pageApp reads .env and a template when it starts, as most frameworks do.
+const pageApp = `const read = name => require('node:fs').readFileSync(name)
+const state = read('.env.local') + ' ' + read('page.html')
+require('node:http').createServer((req, res) => res.end(state)).listen(process.env.PORT)
+console.log(process.argv[2], 'has', state)
+`
+
+func TestWatchAppliesEditsThatAReloaderIgnores(t *testing.T) {
+	harness.LimitedParallel(t)
+	requirePrograms(t, "node")
+	up := Machine{Flags: []string{"--watch"}}.Up(t, writeApp(t, "shop", map[string]string{
+		"app.js": pageApp, ".env.local": "A=1", "page.html": "old", ".gitignore": ".env*\n",
+		"slimfaas.local.yaml": `
+functions:
+  shop: {command: node --watch app.js shop}
+processes:
+  worker: {command: node --watch app.js worker, port: auto}
+  live: {command: node app.js live --hot, port: auto}
+`}))
+	awaitState := func(state string, programs ...string) {
+		t.Helper()
+		for _, program := range programs {
+			up.awaitOutput(program + " has " + state)
+		}
+		up.Get("/", state)
+	}
+	awaitState("A=1 old", "shop", "worker", "live")
+	writeFile(t, up.dir, "page.html", "new")
+	awaitState("A=1 new", "shop", "worker")
+	writeFile(t, up.dir, ".env.local", "A=2")
+	awaitState("A=2 new", "shop", "worker", "live")
+	if got := up.Output(); strings.Contains(got, "restarting live: page.html") {
+		t.Errorf("a server with hot updates was restarted for a template:\n%s", got)
+	}
+}
+
 func TestWatchRestartsCrashedFunctionThatReloadsItself(t *testing.T) {
 	harness.LimitedParallel(t)
 	requirePrograms(t, "node")

@@ -57,16 +57,53 @@ func TestNeedsNoRestart(t *testing.T) {
 	packageWithScripts("dev", "vite", "api", "node api.js", "both", "run-p dev api").write(t, dir)
 	for command, want := range map[string]bool{
 		"npm run dev": true, "bin/vite --port {port}": true, "cd web && npx next dev": true, "slimfaas files .": true,
-		"tsc --watch & nodemon dist/a.js": true, "python3 manage.py runserver": true,
+		"tsc --watch & nodemon dist/a.js": false, "python3 manage.py runserver": false, "tsc -w & vite": true,
 		"bin/rails server": false, "bundle exec rails s -p 80": false, "npm run api": false, "npm run both": false,
 		`concurrently "vite" "node api.js"`: false, "tsc && node --watch dist/a.js": false, "cd web": false,
 		"vite preview": false, "turbo dev": false, "bundle exec jekyll serve": false, "go run ./cmd/parcel": false,
 		"node a.js --reload-interval 5": false, "node a.js --hotel=7": false, "ng serve --watch=false": false,
 		"npm run dev -- --port {port} --host": true, "npm run api -- --port=80": false, "npm run dev -- preview": false,
-		"ng serve --no-watch": false, "node --watch-path=src a.js": true, "uvicorn a:app --reload --reload-dir a": true,
+		"ng serve --no-watch": false, "node --watch-path=src a.js": false, "uvicorn a:app --reload --reload-dir a": false,
+		"esbuild a.js --watch --serve": true, "php -S 127.0.0.1:80": true, "bun --hot a.ts": true, "hugo server": true,
+		"node --watch a.js": false, "tsx watch a.ts": false, "fastapi dev": false, "flask run --debug": false, "air": false,
+		"nest start --watch": false, "./server --watch": false, "dotnet watch run": true,
 	} {
 		if got := NeedsNoRestart(dir, command); got != want {
 			t.Errorf("NeedsNoRestart(%q) = %t, want %t", command, got, want)
+		}
+	}
+}
+
+func TestProcessNeedsNoRestart(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	packageWithScripts("css", "node build.mjs --watch", "types", "tsc -w", "watch", "nodemon worker.js").write(t, dir)
+	for command, want := range map[string]bool{
+		"npx esbuild app.js --bundle --watch":      true,
+		"yarn build --watch=forever":               true,
+		"bin/rails tailwindcss:watch":              true,
+		"yarn watch:css":                           true,
+		"npx tailwindcss -i in.css -o out.css -w":  true,
+		"npx vite build --watch":                   true,
+		"cargo watch -x build":                     true,
+		"npm run css":                              true,
+		"npm run types":                            true,
+		"npx vite":                                 true,
+		"npm run watch":                            false,
+		"cargo watch -x run":                       false,
+		"node --watch worker.js":                   false,
+		"node --import tsx --watch worker.ts":      false,
+		"deno run -A --watch worker.ts":            false,
+		"npx tsx watch worker.ts":                  false,
+		"make && npx vite":                         false,
+		"bundle exec sidekiq":                      false,
+		"python watch.py":                          false,
+		"node watchdog.js --watchlist stocks":      false,
+		"gunicorn -w 4 worker:app":                 false,
+		"celery -A stopwatch worker --queue=watch": false,
+	} {
+		if got := ProcessNeedsNoRestart(dir, command); got != want {
+			t.Errorf("ProcessNeedsNoRestart(%q) = %t, want %t", command, got, want)
 		}
 	}
 }

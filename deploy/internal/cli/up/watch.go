@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -14,7 +15,6 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/filewatch"
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
-	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
@@ -27,15 +27,9 @@ type watchTarget struct {
 	name           string // differs from the manifest's if another project already uses that name
 	restartRequest wire.LocalRestart
 	envFile        string
-	// hasOwnWatcher is set for a command that is restarted only when its env file changes. A restart would cost `vite`
-	// its hot update, and make `esbuild --watch` rewrite its output, which would cause the next restart.
+	// hasOwnWatcher is set for a command that is restarted only when an env file changes; see detect.NeedsNoRestart.
 	hasOwnWatcher bool
 }
-
-// watcherCommandPattern matches `--watch`, `tsc -w`, `cargo watch`, `rails tailwindcss:watch` and `yarn watch:css`.
-var watcherCommandPattern = lazyregexp.MustCompile(
-	`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?watch(?::\S+)?|\S*(?:tsc|sass|rollup|tailwindcss|` +
-		`webpack)\s(?:.*\s)?-w)(?:\s|$)`)
 
 // watchTargets returns the project's functions and processes, grouped by working directory.
 func (s *session) watchTargets() map[string][]watchTarget {
@@ -60,12 +54,11 @@ func (s *session) watchTargets() map[string][]watchTarget {
 		// joinResult is the reply with which the supervisor accepted this one. It maps the names in the manifest to the
 		// assigned ones.
 		name := s.joinResult.Processes[p.Name]
-		command := formatCommand(p.Command)
 		byDir[p.Dir] = append(byDir[p.Dir], watchTarget{
 			name:           name,
 			restartRequest: wire.LocalRestart{Process: name},
 			envFile:        p.EnvironmentFile,
-			hasOwnWatcher:  watcherCommandPattern.MatchString(command) || detect.NeedsNoRestart(p.Dir, command),
+			hasOwnWatcher:  detect.ProcessNeedsNoRestart(p.Dir, formatCommand(p.Command)),
 		})
 	}
 	return byDir
@@ -162,15 +155,15 @@ func (s *session) restartOnChange(ctx context.Context, o filewatch.Options, targ
 }
 
 // findRelevantChange returns the first of the changed paths, which are relative to dir, that calls for a
-// restart of t. Files that define the application, such as the manifest, do not count unless they are t's env
-// file, because they are read only when `slimfaas up` starts or reloads.
+// restart of t. Files that define the application, such as the manifest, are read only when `slimfaas up` starts
+// or reloads, so they do not count. An env file always does, because a program may read .env* by itself.
 func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
 		isSameFile := func(file string) bool {
 			return statedir.CanonicalPath(file) == statedir.CanonicalPath(filepath.Join(statedir.CanonicalPath(dir), path))
 		}
-		if (t.envFile != "" && isSameFile(t.envFile)) ||
-			(!t.hasOwnWatcher && !slices.ContainsFunc(s.app.definitionFiles, isSameFile)) {
+		isEnvFile := strings.HasPrefix(filepath.Base(path), ".env") || (t.envFile != "" && isSameFile(t.envFile))
+		if isEnvFile || (!t.hasOwnWatcher && !slices.ContainsFunc(s.app.definitionFiles, isSameFile)) {
 			return path, true
 		}
 	}
