@@ -269,12 +269,13 @@ type LocalStatus struct {
 	Workloads  []LocalWorkload  `json:"workloads"`
 	// ChecksPorts is set by a supervisor that refuses a LocalJoin or LocalReload whose declared port is taken.
 	ChecksPorts bool `json:"checksPorts,omitempty"`
+	// Sessions lists the LocalJoined.Session of each project that runs, or has yet to finish its stop.
+	Sessions []string `json:"sessions,omitempty"`
 }
 
 // WatchDrainTimeout is how long an agent delays the stop signal of a replica that AwaitsDisconnect. It is short,
 // because a developer is waiting for the restart.
 const WatchDrainTimeout = 2 * time.Second
 
-// RemovalDrainTimeout replaces WatchDrainTimeout for a replica that IsLeaving. Requests get the same time when the
-// whole local stack shuts down.
+// RemovalDrainTimeout replaces WatchDrainTimeout for a replica that a reload replaces or removes.
 const RemovalDrainTimeout = 8 * time.Second

@@ -128,6 +128,7 @@ func (s *stack) serve(ctx context.Context, cancel context.CancelCauseFunc, token
 		// Joins handles the clients' requests to add a project.
 		options.Joins = s.projects
 		options.Reload = s.projects.Reload
+		options.Sessions = s.projects.Sessions
 	}
 	listener, err := agentapi.Listen(s.state.Root, 0o600)
 	if err != nil {

@@ -98,6 +98,8 @@ type Options struct {
 	EndUserStop func(request wire.LocalOperatorWake) error
 	// InternalGroups serves wire.LocalPathInternalGroups. If it is nil, the route is absent.
 	InternalGroups func() []int
+	// Sessions returns wire.LocalStatus.Sessions. It may be nil.
+	Sessions func() []string
 }
 
 // Server serves the agent API.
@@ -244,12 +246,17 @@ func statusCode(err error) int {
 
 func (s *Server) handleStatus(w http.ResponseWriter, _ *http.Request) {
 	components, workloads := s.opts.Backend.Status()
+	var sessions []string
+	if s.opts.Sessions != nil {
+		sessions = s.opts.Sessions()
+	}
 	writeJSON(w, http.StatusOK, wire.LocalStatus{
 		Name:        s.opts.Name,
 		URL:         s.opts.URL,
 		Components:  append([]wire.LocalComponent{}, components...),
 		Workloads:   append([]wire.LocalWorkload{}, workloads...),
 		ChecksPorts: s.opts.Joins != nil,
+		Sessions:    sessions,
 	})
 }
 

@@ -37,6 +37,16 @@ func acquireFileLock(ctx context.Context, path string) (release func(), err erro
 	}
 }
 
+// isFileLocked reports whether a process holds an exclusive flock on the file.
+func isFileLocked(path string) bool {
+	file, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	return errors.Is(unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
+}
+
 // acquirePOSIXLock takes a POSIX lock on the file. Unlike with flock, other processes can look up the
 // holder's pid. The lock lasts until the file is closed or this process exits.
 func acquirePOSIXLock(file *os.File) error {

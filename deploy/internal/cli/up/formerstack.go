@@ -60,7 +60,7 @@ func (o *options) mayAdopt(app *application, entry statedir.NameEntry) bool {
 func (f formerStack) moveTo(ctx context.Context, stateDir string) error {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	release, err := acquireFileLock(ctx, filepath.Join(f.stateDir, "local.lock")) // a supervisor holds it
+	release, err := acquireFileLock(ctx, filepath.Join(f.stateDir, supervisorLockName)) // a supervisor holds it
 	if err != nil {
 		return fmt.Errorf("%s is still running as %s: run %s, and try again",
 			f.projectDir, f.name, statedir.DownCommand(f.projectDir))

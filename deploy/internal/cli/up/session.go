@@ -56,6 +56,7 @@ type session struct {
 
 	logFollower    *logFollower
 	client         *agentapi.Client
+	lockOwner      string           // identifies the supervisor that client talks to; see readLockOwner
 	joinResult     wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
 	summaryPrinted bool
 	printedNotes   []string
@@ -76,6 +77,7 @@ func (s *session) run(ctx context.Context) error {
 			}
 			return err
 		}
+		s.lockOwner = s.location.readLockOwner()
 		joinStartedAt := time.Now()
 		err = s.join(ctx)
 		var rejection *agentapi.JoinRejectedError
@@ -325,23 +327,21 @@ func (s *session) awaitShutdown() {
 		return
 	}
 	s.printer.printf("stopping; pending async calls are kept for the next `slimfaas up`")
-	for ctx.Err() == nil {
-		status, err := s.client.Status(ctx)
-		if err != nil { // the whole stack is stopping; the supervisor holds local.lock until it exits
-			if release, err := acquireFileLock(ctx, filepath.Join(s.location.stateDir, "local.lock")); err == nil {
-				release()
-			}
-			return
-		}
-		if !s.isStillRunning(status) {
+	for ctx.Err() == nil && s.location.isLockedBy(s.lockOwner) {
+		// A stack that stops closes its API before its queue has stopped.
+		if status, err := s.client.Status(ctx); err == nil && !s.isStillRunning(status) {
 			return
 		}
 		notify.Sleep(ctx, pollInterval)
 	}
 }
 
-// isStillRunning reports whether the status lists any function or process of this project.
+// isStillRunning reports whether the status lists this session. If the supervisor lists no sessions, the names of the
+// project's functions and processes decide, although the next `slimfaas up` may have taken them.
 func (s *session) isStillRunning(status wire.LocalStatus) bool {
+	if len(status.Sessions) > 0 {
+		return slices.Contains(status.Sessions, s.joinResult.Session)
+	}
 	for _, w := range status.Workloads {
 		for _, f := range s.app.manifest.Functions {
 			if w.Name == s.assignedName(f.Name) {

@@ -33,6 +33,8 @@ func acquireFileLock(context.Context, string) (release func(), err error) {
 	return nil, errUnsupportedOS
 }
 
+func isFileLocked(string) bool { return false }
+
 func acquirePOSIXLock(*os.File) error { return errUnsupportedOS }
 
 func findLockHolder(*os.File) (pid int, isHeld bool) { return 0, false }

@@ -28,7 +28,8 @@ const (
 	// statusTimeout limits one status request.
 	statusTimeout = 5 * time.Second
 
-	supervisorLogName = "supervisor.log"
+	supervisorLogName  = "supervisor.log"
+	supervisorLockName = "local.lock"
 )
 
 // SuperviseCommand is the name of the hidden command that runs a supervisor.
@@ -120,6 +121,17 @@ func (l stackLocation) startSupervisor(
 		_ = c.Process.Signal(syscall.SIGTERM) // fails only if it has exited
 		<-done
 	}, nil
+}
+
+// readLockOwner returns the pid and start time that the last supervisor has written into its lock.
+func (l stackLocation) readLockOwner() string {
+	owner, _ := os.ReadFile(filepath.Join(l.stateDir, supervisorLockName)) // without the file, nobody has the lock
+	return string(owner)
+}
+
+// isLockedBy reports whether the supervisor for which readLockOwner returned owner has yet to exit.
+func (l stackLocation) isLockedBy(owner string) bool {
+	return l.readLockOwner() == owner && isFileLocked(filepath.Join(l.stateDir, supervisorLockName))
 }
 
 // exitReason returns why the supervisor exited, taken from the last line of its log.

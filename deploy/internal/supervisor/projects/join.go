@@ -23,7 +23,7 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 	if err != nil {
 		return fmt.Errorf("%w: %w", agentapi.ErrInvalid, err)
 	}
-	if !m.clients.addClient() {
+	if m.lifetimeCtx.Err() != nil || !m.clients.addClient() {
 		return agentapi.ErrStopping
 	}
 	session := &clientSession{}
@@ -66,8 +66,9 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 	projectParts.SetProjectURLs(joined.url(), m.portTable.untrustedURL(joined))
 	undeclared := m.findUndeclaredSubscriptions(ctx, joined, projectParts.Functions)
 	joined.processes, err = m.startProject(projectParts, assignedNames[processKind], joined.url)
+	var sessionID string
 	if err == nil {
-		sessionID := m.allowReloads(joined)
+		sessionID = m.allowReloads(joined)
 		send(wire.LocalJoined{
 			Type:        wire.LocalJoinEventAccepted,
 			Version:     telemetry.Version,
@@ -107,6 +108,7 @@ func (m *Manager) Join(ctx context.Context, request wire.LocalJoin, send func(wi
 	m.opts.Log.Info("client detached", "directory", request.Folder)
 	if m.clients.removeClient(session) && m.lifetimeCtx.Err() == nil {
 		m.opts.Stopper.StopProject(projectParts, joined.processes)
+		m.removeSession(sessionID) // otherwise it stops with the stack
 	}
 	return err
 }

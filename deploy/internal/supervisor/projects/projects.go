@@ -10,6 +10,7 @@ package projects
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/components"
@@ -47,8 +48,9 @@ type Manager struct {
 	portTable   *portTable
 	lifetimeCtx context.Context // done when the stack begins to stop
 
-	mu       sync.Mutex          // guards projects
+	mu       sync.Mutex          // guards the fields below
 	projects map[string]*project // those that can be reloaded, by session ID
+	sessions []string            // see Sessions
 }
 
 // NewManager reads the stack's names, and writes the file from which its edge learns of projects. stopStack must end
@@ -85,3 +87,16 @@ func NewManager(lifetimeCtx context.Context, stopStack func(error), o Options) (
 
 // StopIfUnused stops the stack if it has no client a few seconds after its start.
 func (m *Manager) StopIfUnused(ctx context.Context) { m.clients.stopIfUnused(ctx) }
+
+// Sessions returns the session IDs of the projects that run, or have yet to finish their stop.
+func (m *Manager) Sessions() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.sessions)
+}
+
+func (m *Manager) removeSession(sessionID string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sessions = slices.DeleteFunc(m.sessions, func(other string) bool { return other == sessionID })
+}

@@ -64,6 +64,7 @@ func (m *Manager) allowReloads(p *project) (sessionID string) {
 	defer m.mu.Unlock()
 	sessionID = rand.Text()
 	m.projects[sessionID] = p
+	m.sessions = append(m.sessions, sessionID)
 	return sessionID
 }
 
