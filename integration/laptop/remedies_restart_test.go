@@ -28,13 +28,13 @@ func (a adviceTest) wantSuggestions(text string, wanted ...string) []string {
 	return commands
 }
 
-// scalerPID returns the process ID of the scaler that the checkouts share.
-func (c *checkout) scalerPID() (pid int) {
-	c.t.Helper()
+// scalerPID returns the process ID of the scaler of the shared stack.
+func (u *Up) scalerPID() (pid int) {
+	u.t.Helper()
 	const readPIDFile = `cat "$XDG_STATE_HOME"/slimfaas/up/pids/scaler-0.pid`
-	text, _ := c.machine.Command(c.t.Context(), "/", "sh", "-c", readPIDFile).CombinedOutput()
+	text, _ := u.machine.Command(u.t.Context(), "/", "sh", "-c", readPIDFile).CombinedOutput()
 	if _, err := fmt.Sscan(string(text), &pid); err != nil || pid <= 1 {
-		c.t.Fatalf("reading the scaler's pid from %q: %v", text, err)
+		u.t.Fatalf("reading the scaler's pid from %q: %v", text, err)
 	}
 	return pid
 }

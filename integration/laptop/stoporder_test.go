@@ -1,12 +1,9 @@
 package laptop
 
 import (
-	"context"
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/slimfaas/slimfaas/integration/internal/harness"
 )
@@ -61,12 +58,7 @@ func TestStopKeepsDeclaredOrder(t *testing.T) {
 func TestStopDoesNotWaitForItsOwnWorker(t *testing.T) {
 	harness.LimitedParallel(t)
 	requirePrograms(t, "redis-server", "node")
-	commands := localCommands(t)
-	m := Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
-		cmd := commands(ctx, dir, argv...)
-		cmd.Env = append(cmd.Env, "EDGE_DRAIN="+(waitTimeout+time.Minute).String())
-		return cmd
-	}}
+	m := machineWithDrain(t, endlessDrain)
 	up := m.Up(t, writeApp(t, "shop", map[string]string{
 		"server.js": storeClient,
 		"slimfaas.local.yaml": fmt.Sprintf(`

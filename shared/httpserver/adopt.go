@@ -48,7 +48,7 @@ func (s *Server) adopt(c *conn) {
 	}
 }
 
-// ConnTag returns the tag with which the connection of r was adopted, or nil.
+// ConnTag returns the tag with which the connection of r was adopted, or else Options.Tag.
 func ConnTag(r *http.Request) any {
 	if c := requestConn(r); c != nil {
 		return c.tag

@@ -99,6 +99,8 @@ type Options struct {
 	TLS *tls.Config
 	// AdoptsConns makes the server serve the connections that are passed to Adopt.
 	AdoptsConns bool
+	// Tag is the ConnTag of the connections of the server's own listener. It cannot be combined with Parking.
+	Tag any
 	// Retirement, if set, lets the server retire connections before it shuts down. Handlers must then flush and hijack
 	// through http.ResponseController.
 	Retirement *Retirement
@@ -218,7 +220,7 @@ func (s *Server) Listen(ctx context.Context, addr string) error {
 	if err != nil {
 		return fmt.Errorf("listening for %s on %s: %w", s.options.Name, addr, err)
 	}
-	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener)}
+	s.listener = &drainingListener{TCPListener: l.(*net.TCPListener), tag: s.options.Tag}
 	return nil
 }
 

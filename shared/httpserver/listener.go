@@ -25,6 +25,7 @@ var errListenerClosed = errors.New("listener closed after draining its backlog")
 // balancer sees as a request without a response.
 type drainingListener struct {
 	*net.TCPListener
+	tag           any // see Options.Tag
 	draining      atomic.Bool
 	drainDeadline time.Time // written before draining is set
 	lateAccepts   int       // attempts to accept after drainDeadline
@@ -45,7 +46,7 @@ func (l *drainingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &l.lingerer}, nil
+	return &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &l.lingerer, tag: l.tag}, nil
 }
 
 // acceptWithRetry accepts a connection. While the process is out of file descriptors, it waits and tries

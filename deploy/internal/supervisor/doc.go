@@ -30,8 +30,8 @@
 // as long as that request does. Ctrl-C, a closed terminal and `kill -9` therefore have the same effect.
 //
 // Clients restart a supervisor that has died. Both sides ignore unknown JSON fields, so different releases work
-// together. A function name stays with its directory, because async calls are queued by name. The price is that a
-// project that leaves waits up to 8 s for its open calls, and that only the first `up` supplies the settings.
+// together. A function name stays with its directory, because async calls are queued by name. The price is that
+// only the first `up` supplies the settings.
 //
 // # A port for each function
 //

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/signal"
 	"sync/atomic"
 	"time"
 
@@ -39,6 +38,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/functiontable"
 	"github.com/slimfaas/slimfaas/shared/queueclient"
 	"github.com/slimfaas/slimfaas/shared/telemetry"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -115,8 +115,9 @@ type App struct {
 	isStopping     atomic.Bool
 	serving        servingProbe
 	drainStartedAt atomic.Pointer[time.Time]
-	shutdown       chan struct{}  // closed when the edge stops accepting requests
-	drainSignal    chan os.Signal // requests a shutdown that leaves the TCP ports open
+	shutdown       chan struct{} // closed when the edge stops accepting requests
+	stackStopping  notify.Signal // asks Run to close the public HTTP ports
+	publicClosed   chan struct{} // closed when it has done so
 }
 
 // Run creates an edge, runs it until ctx is done, and shuts it down gracefully.
@@ -126,10 +127,6 @@ func Run(ctx context.Context, options Options, log *slog.Logger) error {
 		return err
 	}
 	defer a.Close()
-	if options.Drain.OnSignal {
-		notifyDrainSignal(a.drainSignal)
-		defer signal.Stop(a.drainSignal)
-	}
 	if err := a.Listen(ctx); err != nil {
 		return err
 	}
@@ -147,7 +144,8 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		recentAttempts:   &recent.AttemptLog{EdgeName: options.Name},
 		departedReplicas: deadpeer.NewDeparted(),
 		shutdown:         make(chan struct{}),
-		drainSignal:      make(chan os.Signal, 1),
+		stackStopping:    notify.NewSignal(),
+		publicClosed:     make(chan struct{}),
 	}
 	a.projects = projects.New(projects.Options{
 		StackPort: options.Listen.StackPort,
@@ -210,7 +208,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	a.dataIsPublic = options.Data.isPublic(a.log)
 	a.clusterEdge = a.newClusterEdge()
 	a.monitors = a.newMonitors()
-	a.buildServers()
+	a.buildServers(token)
 	a.loadReporter = a.newLoadReporter()
 	a.setCallbacks()
 	return a, nil

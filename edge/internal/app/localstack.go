@@ -2,14 +2,20 @@ package app
 
 import (
 	"context"
+	"crypto/subtle"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"github.com/slimfaas/slimfaas/edge/internal/projects"
+	"github.com/slimfaas/slimfaas/edge/internal/replica"
+	"github.com/slimfaas/slimfaas/shared/httpserver"
+	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/util/unixsocket"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -61,4 +67,101 @@ func (a *App) localInternalPort() func() int {
 		return nil
 	}
 	return func() int { return a.servers.internal.Addr().(*net.TCPAddr).Port }
+}
+
+// newStackServer returns the server for SLIMFAAS_URL. It has no event loop, because those end with the public server.
+func newStackServer(publicOptions httpserver.Options) *httpserver.Server {
+	options := publicOptions
+	options.Name = "stack"
+	options.Parking = nil
+	options.Tag = projects.StackTag()
+	return httpserver.New(options)
+}
+
+// withStopRoute adds wire.LocalPathStop to the admin handler of a local stack's edge.
+func (a *App) withStopRoute(next http.Handler, token string) http.Handler {
+	if a.projects == nil || token == "" {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost || r.URL.Path != wire.LocalPathStop {
+			next.ServeHTTP(w, r)
+			return
+		}
+		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), []byte("Bearer "+token)) != 1 {
+			http.Error(w, "the token is missing or wrong", http.StatusUnauthorized)
+			return
+		}
+		var stop wire.LocalStop
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20)) // only then does net/http detect a disconnect
+		if err == nil {
+			err = json.Unmarshal(body, &stop)
+		}
+		if err != nil {
+			http.Error(w, "invalid request body: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		a.serveStop(r.Context(), w, &stop)
+	})
+}
+
+// serveStop applies a stage of a stop until ctx is done.
+func (a *App) serveStop(ctx context.Context, w http.ResponseWriter, stop *wire.LocalStop) {
+	if stop.IsWholeStack {
+		a.stackStopping.Send()
+		select {
+		case <-a.publicClosed:
+		case <-a.shutdown:
+		}
+	}
+	endStop := a.functions.BeginStop(stop)
+	waitCtx, cancel := context.WithDeadline(ctx, stop.Deadline)
+	defer cancel()
+	if stop.RefusesCalls {
+		a.disconnectFunctions(waitCtx, stop)
+	} else {
+		a.drainFunctions(waitCtx, stop)
+	}
+	_ = http.NewResponseController(w).Flush() // after an error, ctx is done
+	select {
+	case <-ctx.Done():
+	case <-a.shutdown:
+	}
+	if !a.isStopping.Load() {
+		endStop()
+	}
+}
+
+// stopPollInterval is how often a stage of a stop checks for open calls.
+const stopPollInterval = 10 * time.Millisecond
+
+// drainFunctions waits for the calls from before a stop until ctx is done, and cancels the attempts that remain.
+func (a *App) drainFunctions(ctx context.Context, stop *wire.LocalStop) {
+	for slices.ContainsFunc(a.functions.CoveredBy(stop), (*replica.Function).HasCallsFromBeforeStop) {
+		if !notify.Sleep(ctx, stopPollInterval) {
+			for _, f := range a.functions.CoveredBy(stop) {
+				a.asyncDeliverer.CancelAttempts(f.Name())
+			}
+			return
+		}
+	}
+}
+
+// disconnectFunctions closes the connections to functions that refuse calls, because a server may wait for them before
+// it saves its state. Requests may finish until ctx is done.
+func (a *App) disconnectFunctions(ctx context.Context, stop *wire.LocalStop) {
+	functions := a.functions.CoveredBy(stop)
+	for {
+		for _, f := range functions {
+			f.CloseStandingConnections() // each time, because an open request may become one
+		}
+		if !slices.ContainsFunc(functions, (*replica.Function).HasOpenCalls) || !notify.Sleep(ctx, stopPollInterval) {
+			break
+		}
+	}
+	for _, f := range functions {
+		for _, r := range f.Replicas() {
+			a.replicaPool.CloseIdle(r.Address)
+		}
+	}
 }

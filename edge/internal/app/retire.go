@@ -27,8 +27,10 @@ func (a *App) retirement() *httpserver.Retirement {
 // retireConns asks clients to reconnect, so that they reach another edge. Peers keep their connections, because no
 // other edge has this one's workers.
 func (a *App) retireConns() {
-	for _, s := range []*httpserver.Server{a.servers.public, a.servers.internal, a.servers.worker, a.servers.admin} {
-		s.RetireConns()
+	for _, s := range a.servers.all() {
+		if s != a.servers.peer {
+			s.RetireConns()
+		}
 	}
 }
 
@@ -40,7 +42,7 @@ func (d *Drain) callerTimeout() time.Duration { return max(d.Timeout, tcprelay.C
 func (a *App) closeStandingConns(ctx context.Context) {
 	deadline := time.Now().Add(a.options.Drain.callerTimeout() - tcprelay.CloseHandshakeTimeout)
 	for notify.Sleep(ctx, drainPollInterval) {
-		open := a.servers.public.OpenRequests() + a.servers.internal.OpenRequests()
+		open := a.servers.public.OpenRequests() + a.servers.stack.OpenRequests() + a.servers.internal.OpenRequests()
 		a.functions.CloseStandingIf(func(standing int) bool { return standing >= open || time.Now().After(deadline) })
 	}
 }

@@ -24,9 +24,8 @@ import (
 //  5. Send a final load report.
 //  6. Stop the background tasks. Close disconnects from the bus last.
 //
-// The drain signal starts the same steps, but leaves the TCP ports and their connections open. After step 4, the edge
-// closes its admin listener to show that it has drained, and serves the ports until ctx is done. A local stack stops
-// its applications meanwhile, because they have no other way to their databases.
+// When a local stack stops, the edge takes step 1 and closes its public HTTP ports. It serves all other ports until ctx
+// is done, because the stack's programs save their state through them.
 func (a *App) Run(ctx context.Context) error {
 	a.log.Info("edge running", "public", a.servers.public.Addr().String(), "internal", a.servers.internal.Addr().String(),
 		"admin", a.servers.admin.Addr().String())
@@ -35,15 +34,15 @@ func (a *App) Run(ctx context.Context) error {
 	lifetimeCtx, stopAll := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopAll()
 	servingCtx, stopServing := context.WithCancel(lifetimeCtx)
+	publicCtx, stopPublic := context.WithCancel(servingCtx)
 	deliveringCtx, stopDelivering := context.WithCancel(lifetimeCtx)
 	reportingCtx, stopReporting := context.WithCancel(lifetimeCtx)
 	defer stopServing()
+	defer stopPublic()
 	defer stopDelivering()
 	defer stopReporting()
 
 	backgroundTasks, backgroundCtx := errgroup.WithContext(lifetimeCtx)
-	adminCtx, stopAdmin := context.WithCancel(backgroundCtx)
-	defer stopAdmin()
 	var servingTasks, deliveryTasks, reportingTasks errgroup.Group
 	goStopOnError := func(g *errgroup.Group, f func() error) {
 		g.Go(func() error {
@@ -56,7 +55,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	defer a.clusterEdge.Subscribe()()
 	a.startBackgroundTasks(backgroundCtx, backgroundTasks)
-	backgroundTasks.Go(func() error { return a.serveAdmin(adminCtx) })
+	backgroundTasks.Go(func() error { return a.serveAdmin(backgroundCtx) })
 	a.proxyResolver.AwaitFirstAnswers(ctx)
 	if a.servers.worker.Addr() != nil {
 		goStopOnError(&servingTasks, func() error { return a.servers.worker.Run(servingCtx, time.Second) })
@@ -74,34 +73,45 @@ func (a *App) Run(ctx context.Context) error {
 	goStopOnError(&servingTasks, func() error { a.monitors.feed.Run(servingCtx); return nil })
 	goStopOnError(&deliveryTasks, func() error { return a.asyncDeliverer.Run(deliveringCtx) })
 	callerTimeout := a.options.Drain.callerTimeout()
-	goStopOnError(&servingTasks, func() error { return a.servers.public.Run(servingCtx, callerTimeout) })
+	goStopOnError(&servingTasks, func() error { return a.servers.public.Run(publicCtx, callerTimeout) })
 	goStopOnError(&servingTasks, func() error { return a.servers.internal.Run(servingCtx, callerTimeout) })
-	closeProjectPorts := goUntilStopped(lifetimeCtx, func(ctx context.Context) { a.projects.Run(ctx, a.servers.public) })
+	if a.servers.stack.Addr() != nil {
+		goStopOnError(&servingTasks, func() error { return a.servers.stack.Run(servingCtx, callerTimeout) })
+	}
+	closeAlias := goUntilStopped(lifetimeCtx, func(ctx context.Context) { a.projects.ServeAlias(ctx, a.servers.public) })
+	closeProjectPorts := goUntilStopped(lifetimeCtx, func(ctx context.Context) { a.projects.Run(ctx, a.servers.stack) })
 	closeFunctionPorts := goUntilStopped(lifetimeCtx, func(ctx context.Context) {
 		a.functionPorts.Run(ctx, a.portAddresses())
 	})
 
-	keepsTCPPorts := false
+	isStackStopping := false
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
-	case <-a.drainSignal:
-		a.log.Info("stopping all but the TCP ports")
-		keepsTCPPorts = true
+	case <-a.stackStopping:
+		a.log.Info("closing the public HTTP ports")
+		isStackStopping = true
 	case <-backgroundCtx.Done():
 	}
 	a.retireConns()
 	a.isStopping.Store(true)
 	a.functionPorts.Withdraw()
 	a.serving.outlastDelay(backgroundCtx, a.options.Drain.Delay)
+	closeAlias()
+	if isStackStopping {
+		a.functionPorts.CloseHTTPPorts()
+		stopPublic()
+		close(a.publicClosed)
+		select {
+		case <-ctx.Done():
+			a.log.Info("stopping")
+		case <-backgroundCtx.Done():
+		}
+	}
 	a.drainStartedAt.Store(new(time.Now()))
 	closeProjectPorts()
-	if keepsTCPPorts {
-		a.functionPorts.CloseHTTPPorts()
-	} else {
-		closeFunctionPorts()
-		servingTasks.Go(func() error { a.functionPorts.Drain(a.options.Drain.Timeout); return nil })
-	}
+	closeFunctionPorts()
+	servingTasks.Go(func() error { a.functionPorts.Drain(a.options.Drain.Timeout); return nil })
 	close(a.shutdown)
 	stopServing()
 	backgroundTasks.Go(func() error { a.closeStandingConns(deliveringCtx); return nil })
@@ -109,15 +119,6 @@ func (a *App) Run(ctx context.Context) error {
 	a.eventPublisher.CloseWithin(a.remainingDrainTime())
 	stopDelivering()
 	err = errors.Join(err, deliveryTasks.Wait())
-	if keepsTCPPorts {
-		stopAdmin()
-		select {
-		case <-ctx.Done():
-		case <-backgroundCtx.Done():
-		}
-		closeFunctionPorts()
-		a.functionPorts.Drain(0)
-	}
 	stopReporting()
 	_ = reportingTasks.Wait()
 	stopAll()

@@ -219,7 +219,6 @@ type Drain struct {
 	Delay    time.Duration `env:"DRAIN_DELAY" envDefault:"0s" doc:"On shutdown, how long to keep accepting requests after /ready starts failing, so that load balancers can react. Meanwhile, HTTP/1.1 responses have Connection: close. Use 5s on Kubernetes or behind HAProxy, and 30s behind a cloud load balancer."`
 	Timeout  time.Duration `env:"DRAIN" envDefault:"30s" doc:"On shutdown, how long to wait for in-flight requests, and then again for async deliveries. Whatever is still running is aborted. The default applies to an edge that you start by hand. It is 8s on a laptop, 6s in the single container, 15s in docker-compose.yaml and 125s on Kubernetes."`
 	IsShared bool          `env:"DRAIN_SHARED" envDefault:"false" doc:"Give async deliveries only the part of EDGE_DRAIN that requests have left. The single container does so, with 6s, unless you set EDGE_DRAIN."`
-	OnSignal bool          `env:"DRAIN_ON_SIGUSR1" envDefault:"false" doc:"Let SIGUSR1 shut down all but the TCP ports, which stay open until SIGTERM. The local stack sets it."`
 }
 
 // Validate implements settings.Validator.

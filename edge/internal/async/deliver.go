@@ -473,6 +473,17 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 	}
 }
 
+// CancelAttempts aborts the running attempts of a function. They count as attempts without a response.
+func (d *Deliverer) CancelAttempts(function string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, a := range d.heldAttempts {
+		if a.cancel != nil && a.grant.GetFunction() == function {
+			a.cancel()
+		}
+	}
+}
+
 // closeSession tells the queue that this edge has shut down cleanly, because an edge that merely disappears
 // delays the scale-down of functions. No stream may be open or be opened afterwards, because a handshake
 // would reopen the session.

@@ -21,6 +21,13 @@ type Port struct {
 	close func()
 }
 
+// StackTag returns the tag of the stack's own port, which translates no names.
+func StackTag() *Port {
+	p := &Port{}
+	p.names.Store(&wire.LocalProject{})
+	return p
+}
+
 // AdmitsAsInternal reports whether the programs of this machine are internal callers on the port. p may be nil.
 func (p *Port) AdmitsAsInternal() bool { return p != nil && !p.names.Load().IsForUntrusted }
 

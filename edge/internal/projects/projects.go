@@ -1,5 +1,5 @@
-// Package projects serves the further loopback ports of a local stack's edge. The public port's server handles
-// their connections, so its TLS, limits and routes apply.
+// Package projects serves the further loopback ports of a local stack's edge. They have the public port's TLS, limits
+// and routes, but a server of their own, because they stay open while the stack's programs stop.
 //
 // The stack's port is SLIMFAAS_URL for its programs, and callers there are internal. A project of `slimfaas up` has
 // such a port of its own if it was renamed, because another project declares the same function or job. There, its
@@ -44,7 +44,6 @@ type Set struct {
 	reloads chan chan<- reloadResult
 	ports   map[int]*Port // of the projects; used only by Run
 
-	stackListener *net.TCPListener
 	aliasListener *net.TCPListener // nil unless ::1 needs a listener of its own
 }
 
@@ -66,12 +65,13 @@ func New(o Options) *Set {
 // AcceptsProjects reports whether this is the stack of `slimfaas up`.
 func (s *Set) AcceptsProjects() bool { return s != nil && s.opts.File != "" }
 
-// Listen opens the stack's port, and the IPv6Alias of the public port, whose address is public.
-func (s *Set) Listen(ctx context.Context, public netip.AddrPort) (err error) {
+// Listen opens the stack's port on server, whose tag must be StackTag, and the IPv6Alias of the public port, whose
+// address is public.
+func (s *Set) Listen(ctx context.Context, server *httpserver.Server, public netip.AddrPort) error {
 	if s == nil {
 		return nil
 	}
-	s.stackListener, err = listen(ctx, "127.0.0.1", s.opts.StackPort)
+	err := server.Listen(ctx, net.JoinHostPort("127.0.0.1", strconv.Itoa(s.opts.StackPort)))
 	if err != nil {
 		return fmt.Errorf("opening EDGE_STACK_PORT: %w", err)
 	}
@@ -96,16 +96,18 @@ func listen(ctx context.Context, host string, port int) (*net.TCPListener, error
 	return listener.(*net.TCPListener), nil
 }
 
-// Run passes the connections of all ports to server until ctx is done, and then closes the ports.
+// ServeAlias passes the connections of the IPv6Alias to the public port's server until ctx is done, and then closes it.
+func (s *Set) ServeAlias(ctx context.Context, public *httpserver.Server) {
+	if s != nil && s.aliasListener != nil {
+		defer s.accept(ctx, public, s.aliasListener, IPv6Alias{})()
+		<-ctx.Done()
+	}
+}
+
+// Run passes the connections of the projects' ports to server until ctx is done, and then closes the ports.
 func (s *Set) Run(ctx context.Context, server *httpserver.Server) {
 	if s == nil {
 		return
-	}
-	stackPort := &Port{}
-	stackPort.names.Store(&wire.LocalProject{})
-	defer s.accept(ctx, server, s.stackListener, stackPort)()
-	if s.aliasListener != nil {
-		defer s.accept(ctx, server, s.aliasListener, IPv6Alias{})()
 	}
 	defer s.closePortsExcept(nil)
 	if s.AcceptsProjects() {

@@ -44,6 +44,7 @@ type Lease struct {
 	isHandlerCall     bool // admitted by admitHandlerCall
 	isOrdinaryEvent   bool // see countOrdinaryEvent
 	isUnreadySend     bool // see TryLeaseUnready
+	isLate            bool // see markIfLate
 }
 
 // leaseMode says how a call has come to its replica.
@@ -55,6 +56,7 @@ const (
 	leaseDraining                  // it has the caller's session, and KeepsSessions
 	leaseNested                    // see Function.TakesNested
 	leaseHandler                   // see Function.admitHandlerCall
+	leaseStopping                  // see Function.admitDuringStop
 )
 
 // TryLeaseReplica leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
@@ -119,7 +121,7 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind loadreport.Kind, mode le
 	case leaseHandler:
 		takesCall = r.takesEvents()
 	}
-	if !takesCall ||
+	if !takesCall || f.stopForbids(kind, mode) ||
 		(mode == leaseBalanced && (f.exceedsWarmupLimit(r.state, openCalls) || !r.state.admitUnlessTrialTaken())) {
 		call.End()
 		f.releaseSlots(r.state, slots)
@@ -128,7 +130,9 @@ func (f *Function) leaseIfWithinLimits(r *Replica, kind loadreport.Kind, mode le
 		}
 		return nil, false
 	}
-	return &Lease{Replica: r, Function: f, countedCall: call, slots: slots, holdsDialPermit: holdsDialPermit}, true
+	lease := &Lease{Replica: r, Function: f, countedCall: call, slots: slots, holdsDialPermit: holdsDialPermit}
+	lease.markIfLate()
+	return lease, true
 }
 
 // pickReplica returns the best replica for a call, or nil if there is none. It also returns nil if the best

@@ -26,7 +26,7 @@ func (r *Replica) takesNestedFrom(origin *Function) bool {
 // TakesNested reports whether new calls to the function are held back, except for nested calls: those of functions,
 // which its requests or events in progress may be waiting for.
 func (f *Function) TakesNested() bool {
-	return slices.ContainsFunc(f.Replicas(), (*Replica).takesNested) || f.IsRestartingSubscriber()
+	return slices.ContainsFunc(f.Replicas(), (*Replica).takesNested) || f.IsRestartingSubscriber() || f.RefusesCalls()
 }
 
 // TryLeaseNested leases a replica that takes nested calls from origin. It returns false if origin is nil, or no such
@@ -34,6 +34,9 @@ func (f *Function) TakesNested() bool {
 func (f *Function) TryLeaseNested(origin *Function) (*Lease, bool) {
 	if origin == nil {
 		return nil, false
+	}
+	if f.RefusesCalls() {
+		return f.admitDuringStop(origin)
 	}
 	if origin == f && f.IsRestartingSubscriber() {
 		for _, r := range f.EventTargets() {

@@ -71,6 +71,8 @@ type replicaState struct {
 
 	secondaryRefusingSince atomic.Int64 // like refusingSince, for all other ports; see Lease.UsePort
 
+	begunLateCalls, endedLateCalls atomic.Int64 // see Lease.markIfLate
+
 	inRecord bool // listed in the function table, not just hinted; guarded by Function.mu
 }
 

@@ -66,6 +66,10 @@ func (f *Function) admit(r *Replica, kind loadreport.Kind, mode leaseMode) (*Lea
 
 // endCall stops counting the lease's call. Further calls do nothing.
 func (l *Lease) endCall() {
+	if l.isLate {
+		l.isLate = false
+		l.state.endedLateCalls.Add(1)
+	}
 	if l.isOrdinaryEvent {
 		l.endOrdinaryEvent()
 	}

@@ -73,6 +73,10 @@ func (h *Handler) writeNoReplicaError(
 		}
 	case errors.Is(err, replica.ErrUnreachable):
 		p = httpapi.UnreachableProblem(f, info)
+	case errors.Is(err, replica.ErrProjectStopping):
+		info.ExpectedUnavailable = true
+		p.Type, p.Title = "urn:slimfaas:broken-function", "Function is unreachable"
+		p.Detail = f.Name() + " cannot be called, because its project is stopping. Async calls are kept for its next start."
 	case errors.Is(err, replica.ErrCrashLoop):
 		p.Title = "Function fails to start"
 		p.RetryAfter = crashRetryAfter
@@ -119,7 +123,8 @@ func (h *Handler) writeNoReplicaError(
 
 // isKeptDown reports whether err says that somebody keeps the function, or a dependency, from running on purpose.
 func isKeptDown(err error) bool {
-	return errors.Is(err, replica.ErrPaused) || errors.Is(err, replica.ErrStopped)
+	return errors.Is(err, replica.ErrPaused) || errors.Is(err, replica.ErrStopped) ||
+		errors.Is(err, replica.ErrProjectStopping)
 }
 
 // headerAsleep marks a response that the edge sent on behalf of a sleeping function.

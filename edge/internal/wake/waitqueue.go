@@ -169,6 +169,10 @@ func (wq *waitQueue) grantLeases() {
 		return
 	}
 	wq.grantNestedLeases()
+	if wq.function.RefusesCalls() { // a program whose call stayed held would be killed before it has saved its state
+		wq.failWaiters(replica.ErrProjectStopping, func(*waiter) bool { return true })
+		return
+	}
 	if wq.function.PausedBy() != "" {
 		wq.explicitWakeDeadline = time.Time{}
 		wq.keepAwakeUntil = time.Time{}

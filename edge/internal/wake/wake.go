@@ -142,7 +142,7 @@ func (w *Waker) RetryPending(f *replica.Function) {
 // Acquire leases a usable replica of f. If there is none, it wakes the function and waits up to timeout,
 // counting the request against the caller's quota. It fails with quota.ErrCallerLimit, ctx's error, or one of
 // replica.ErrTooManyPending, ErrWaitTimeout, ErrFunctionRemoved, ErrInvalidConfig, ErrCrashLoop,
-// ErrUnreachable, ErrPaused and ErrStopped.
+// ErrUnreachable, ErrPaused, ErrStopped and ErrProjectStopping.
 func (w *Waker) Acquire(
 	ctx context.Context, f *replica.Function, caller quota.Caller, timeout time.Duration,
 ) (*replica.Lease, replica.WaitTimes, error) {
@@ -186,6 +186,9 @@ func (w *Waker) acquire(
 	}
 	if f.Record().GetDeleted() {
 		return nil, replica.WaitTimes{}, replica.ErrFunctionRemoved
+	}
+	if f.RefusesCalls() {
+		return nil, replica.WaitTimes{}, replica.ErrProjectStopping
 	}
 	if f.PausedBy() != "" && !request.mayPassPause(f) {
 		return nil, replica.WaitTimes{}, replica.ErrPaused

@@ -6,7 +6,6 @@ package components
 import (
 	"context"
 	"log/slog"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/process"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/restarter"
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/stackdir"
-	"github.com/slimfaas/slimfaas/shared/util/userinput"
+	"github.com/slimfaas/slimfaas/shared/util/secretfile"
 )
 
 // tlsEnvVar, true or false, overrides the manifest's cluster.tls.
@@ -77,7 +76,11 @@ func New(lifetimeCtx context.Context, o Options, assignedPorts ports.Assignments
 			return nil, err
 		}
 	}
-	edges := &Edges{plan: plan, lifetimeCtx: lifetimeCtx, ready: make(chan struct{}), log: o.Log}
+	token, err := secretfile.Read(o.StateDir.Path("secrets"), "token-edge")
+	if err != nil {
+		return nil, err
+	}
+	edges := &Edges{plan: plan, token: token, lifetimeCtx: lifetimeCtx, ready: make(chan struct{}), log: o.Log}
 	return &Set{opts: o, plan: plan, edges: edges, settingNames: map[string][]string{}}, nil
 }
 
@@ -143,7 +146,7 @@ func (s *Set) startComponent(
 	return s.starter.Start(config)
 }
 
-// StopEdgesAndScalers stops the edges first, so that no new call arrives and the running ones finish.
+// StopEdgesAndScalers stops the edges first, because their last requests may need a scaler.
 func (s *Set) StopEdgesAndScalers() {
 	restarter.ShutdownAll(s.edgeRestarters)
 	restarter.ShutdownAll(s.scalerRestarters)
@@ -151,39 +154,3 @@ func (s *Set) StopEdgesAndScalers() {
 
 // StopQueues stops the queue. It goes last, because edges and scalers close their sessions with it.
 func (s *Set) StopQueues() { restarter.ShutdownAll(s.queueRestarters) }
-
-// DrainEdges makes the edges finish their calls, and close all but their TCP ports. An edge closes its admin listener
-// last. The wait also ends after the edges' grace period, or at a forced stop. The result is when the time for running
-// calls and connections ends.
-func (s *Set) DrainEdges() (drainEndsAt time.Time) {
-	drainTimeout, _ := userinput.Duration(s.plan.settingOf("edge", "EDGE_DRAIN"), time.Second) // the edge has accepted it
-	drainEndsAt = time.Now().Add(s.plan.durationSetting("EDGE_DRAIN_DELAY") + drainTimeout)
-	gracePeriodEnded := time.After(s.plan.edgeGracePeriod())
-	for {
-		draining := slices.DeleteFunc(slices.Clone(s.edgeRestarters), func(edge *restarter.Restarter) bool {
-			return !isListening(s.plan.address(edge.Name(), "admin"))
-		})
-		if len(draining) == 0 {
-			return drainEndsAt
-		}
-		for _, edge := range draining {
-			edge.RequestDrain() // each time, because the edge may have been restarted
-		}
-		select {
-		case <-gracePeriodEnded:
-			return drainEndsAt
-		case <-s.starter.ForceStopCh:
-			return drainEndsAt
-		case <-time.After(readyPollInterval):
-		}
-	}
-}
-
-func isListening(address string) bool {
-	dialer := net.Dialer{Timeout: readyRequestTimeout}
-	conn, err := dialer.DialContext(context.Background(), "tcp", address) // the stack's context is already done
-	if err == nil {
-		_ = conn.Close()
-	}
-	return err == nil
-}

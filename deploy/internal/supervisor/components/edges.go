@@ -1,13 +1,17 @@
 package components
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -16,6 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 	"github.com/slimfaas/slimfaas/shared/util/sockowner"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -29,6 +34,7 @@ const (
 // Edges is what the rest of the supervisor knows about a stack's edges, and asks of them.
 type Edges struct {
 	plan        launchPlan
+	token       string          // the edges' own, which wire.LocalPathStop requires
 	lifetimeCtx context.Context // done when the stack begins to stop
 	ready       chan struct{}   // closed once the stack can serve calls
 	log         *slog.Logger
@@ -184,6 +190,75 @@ func (e *Edges) ReloadProjects(ctx context.Context) (portErrors map[int]string, 
 			return nil, fmt.Errorf("telling the edge the project's names: %w; see `slimfaas logs edge`", err)
 		}
 	}
+}
+
+// DrainTimeout returns EDGE_DRAIN. It is 0 if that is invalid, which the edge reports.
+func (e *Edges) DrainTimeout() time.Duration {
+	timeout, _ := userinput.Duration(e.plan.settingOf("edge", "EDGE_DRAIN"), time.Second)
+	return timeout
+}
+
+// DrainDelay returns EDGE_DRAIN_DELAY, for which the public ports stay open when the whole stack stops.
+func (e *Edges) DrainDelay() time.Duration { return e.plan.durationSetting("EDGE_DRAIN_DELAY") }
+
+// BeginStop applies a stage of a stop on every edge until ctx is done. The result is closed when each has done the
+// stage's waiting, or is not running. The single container has no such stages, because its functions outlive it.
+func (e *Edges) BeginStop(ctx context.Context, stop wire.LocalStop) <-chan struct{} {
+	var waiting sync.WaitGroup
+	if e.plan.dockerDriverDir == "" {
+		for i := range e.plan.cluster.Edges {
+			waiting.Add(1)
+			go e.holdStop(ctx, edgeName(i), stop, sync.OnceFunc(waiting.Done))
+		}
+	}
+	done := make(chan struct{})
+	go func() {
+		waiting.Wait()
+		close(done)
+	}()
+	return done
+}
+
+// holdStop keeps the request for a stage open until ctx is done, and repeats it for an edge that restarts.
+func (e *Edges) holdStop(ctx context.Context, edge string, stop wire.LocalStop, onWaited func()) {
+	defer onWaited()
+	request, err := e.newStopRequest(ctx, edge, stop)
+	if err != nil {
+		e.log.Warn("stopping without a drain", "edge", edge, "err", err)
+		return
+	}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	for {
+		request = request.Clone(ctx)
+		request.Body, _ = request.GetBody() // cannot fail for a body in memory
+		response, err := client.Do(request)
+		onWaited()
+		if err == nil {
+			_, _ = io.Copy(io.Discard, response.Body) // ends with the stage, or with the edge
+			_ = response.Body.Close()
+			if response.StatusCode != http.StatusOK {
+				e.log.Warn("stopping without a drain", "edge", edge, "status", response.StatusCode)
+				return
+			}
+		}
+		if !notify.Sleep(ctx, pollInterval) {
+			return
+		}
+	}
+}
+
+func (e *Edges) newStopRequest(ctx context.Context, edge string, stop wire.LocalStop) (*http.Request, error) {
+	body, err := json.Marshal(stop)
+	if err != nil {
+		return nil, fmt.Errorf("encoding the request: %w", err)
+	}
+	url := "http://" + e.plan.address(edge, "admin") + wire.LocalPathStop
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, fmt.Errorf("creating the request: %w", err)
+	}
+	request.Header.Set("Authorization", "Bearer "+e.token)
+	return request, nil
 }
 
 // HoldsPort reports whether an edge of this stack listens on port.

@@ -202,7 +202,6 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 		"EDGE_SECRETS_DIR":       p.secretsDir(name),
 	}
 	if p.dockerDriverDir == "" {
-		overrides["EDGE_DRAIN_ON_SIGUSR1"] = "true" // for DrainEdges
 		overrides["EDGE_STACK_PORT"] = strconv.Itoa(p.ports[name]["stack"])
 		overrides["EDGE_STACK_DIR"] = p.stateDir.Root
 	}

@@ -49,12 +49,22 @@ func (r *Runner) Jobs() []manifest.Job {
 	return slices.Collect(maps.Values(r.jobs))
 }
 
-// HasActiveRuns reports whether any run has not ended.
-func (r *Runner) HasActiveRuns() bool {
+// Hold lets no run of the jobs start until they are removed. The scaler keeps requesting such a run, which costs it no
+// attempt.
+func (r *Runner) Hold(names []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, name := range names {
+		r.heldJobs[name] = true
+	}
+}
+
+// HasActiveRuns reports whether any run of the jobs has not ended.
+func (r *Runner) HasActiveRuns(jobNames []string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, rn := range r.runs {
-		if rn.jobPresence == jobPresent && !r.runStates.Run(name).Ended() {
+		if slices.Contains(jobNames, rn.jobName) && rn.jobPresence == jobPresent && !r.runStates.Run(name).Ended() {
 			return true
 		}
 	}
@@ -96,7 +106,7 @@ type jobPresence int
 
 const (
 	jobPresent      jobPresence = iota
-	jobBeingRemoved             // the job was removed, and the run's process is being stopped
+	jobBeingRemoved             // the job is being removed, and the run's process is being stopped
 	jobAbsent                   // the run waits until the job is added again
 )
 
@@ -104,11 +114,19 @@ const (
 // scaler starts those that have a retry when their job is added again.
 func (r *Runner) Remove(names []string) {
 	r.mu.Lock()
-	var stoppingRuns []*run
 	for _, name := range names {
 		delete(r.jobs, name)
+		delete(r.heldJobs, name)
 		r.runStates.DeleteJob(name)
 	}
+	r.mu.Unlock()
+	r.Interrupt(names)
+}
+
+// Interrupt stops the runs of jobs that are held or removed, and returns when their processes have exited.
+func (r *Runner) Interrupt(names []string) {
+	r.mu.Lock()
+	var stoppingRuns []*run
 	for _, rn := range r.runs {
 		if slices.Contains(names, rn.jobName) && !r.runStates.Run(rn.name).Ended() && rn.jobPresence == jobPresent {
 			rn.jobPresence = jobBeingRemoved
@@ -129,7 +147,7 @@ func (r *Runner) Remove(names []string) {
 // exitPollInterval is the pause between checks whether a run's process has exited.
 const exitPollInterval = 20 * time.Millisecond
 
-// isStoppingForRemoval reports whether Remove still has to wait for the run's process to exit.
+// isStoppingForRemoval reports whether Interrupt still has to wait for the run's process to exit.
 func (r *Runner) isStoppingForRemoval(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

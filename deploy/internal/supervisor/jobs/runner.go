@@ -51,6 +51,7 @@ type Runner struct {
 	mu       sync.Mutex // guards the fields below; never held while waiting
 	jobs     map[string]manifest.Job
 	runs     map[string]*run
+	heldJobs map[string]bool // see Hold
 	stopping bool
 }
 
@@ -74,6 +75,7 @@ func New(o Options, jobs []manifest.Job) *Runner {
 		resultStore:        agentstate.ResultDir(o.ResultsDir),
 		jobs:               map[string]manifest.Job{},
 		runs:               map[string]*run{},
+		heldJobs:           map[string]bool{},
 		startDeadlineTimer: time.AfterFunc,
 	}
 	var published []wire.LocalJob
@@ -112,6 +114,8 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", agentapi.ErrInvalid, request.Name)
 	case r.runs[request.Name] != nil:
 		return r.runStates.Run(request.Name), nil
+	case r.heldJobs[request.Job]:
+		return wire.LocalRun{}, fmt.Errorf("starting %s: %w", request.Name, agentapi.ErrStopping)
 	}
 	for _, variable := range j.Configuration.ApplyToRun(requested).Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||

@@ -49,15 +49,6 @@ type postponedKill struct {
 	resume    <-chan struct{}
 }
 
-// Signal sends sig to the process itself, unless it has exited.
-func (p *Process) Signal(sig syscall.Signal) {
-	select {
-	case <-p.exited:
-	default:
-		_ = unix.Kill(p.PID, sig) // fails only if it has just exited
-	}
-}
-
 // supervise shuts down the process tree once Stop is called or the process exits by itself.
 //
 // The started process is often only a wrapper (sh -c, npm, go run) that exits on SIGTERM while the

@@ -79,7 +79,7 @@ type workload struct {
 	// gone, because it would read the files that they are still writing.
 	waitingForOldReplicas bool
 	leavingSince          time.Time // when its removal or replacement began, or zero
-	refusesCalls          bool      // see RefuseCalls
+	isDrained             bool      // see HaltDrained
 
 	portNotice portNotice
 	// envFileWarning says why the env file could not be read at the last start, or before the first when it was added.
@@ -372,9 +372,6 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 	}
 	if warning := cmp.Or(w.fn.Refusal, w.envFileWarning); warning != "" {
 		out.DriverWarnings = []string{warning}
-	}
-	if w.refusesCalls && len(w.activeReplicas()) == 0 {
-		out.UnreachableReason = "its project is stopping"
 	}
 	for _, r := range w.sortedReplicas() {
 		if r.includeInStatus {

@@ -91,17 +91,24 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 // Replace or Remove, so their new requests wait.
 func (f *Fleet) Halt(names []string) { f.halt(names) }
 
-// RefuseCalls makes the edges refuse calls to functions that will not start again, once no replica serves them. A
-// stopping program whose call was held instead would be killed before it has saved its state.
-func (f *Fleet) RefuseCalls(names []string) {
+// HaltDrained is like Halt for functions whose calls the edges have ended, so their stop signals wait for nothing.
+func (f *Fleet) HaltDrained(names []string) {
 	f.mu.Lock()
-	defer f.mu.Unlock()
+	for _, w := range f.findWorkloads(names) {
+		w.isDrained = true
+	}
+	f.mu.Unlock()
+	f.halt(names)
+}
+
+// findWorkloads returns those of the named functions that exist. f.mu must be held.
+func (f *Fleet) findWorkloads(names []string) (found []*workload) {
 	for _, name := range names {
 		if w := f.workloads[name]; w != nil {
-			w.refusesCalls = true
-			f.publish(w)
+			found = append(found, w)
 		}
 	}
+	return found
 }
 
 // Resume lets those of the functions that are still halted start again with their old definitions.
@@ -121,11 +128,9 @@ func (f *Fleet) Resume(names []string) {
 
 func (f *Fleet) halt(names []string) (halted []*workload) {
 	f.mu.Lock()
-	for _, name := range names {
-		if w := f.workloads[name]; w != nil {
-			halted = append(halted, w)
-			w.leavingSince = time.Now()
-		}
+	halted = f.findWorkloads(names)
+	for _, w := range halted {
+		w.leavingSince = time.Now()
 	}
 	f.mu.Unlock()
 	f.stopInOrder(halted)

@@ -58,17 +58,10 @@ func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 	}
 }
 
-// BeginStop says that the edges have stopped. Nothing starts afterwards, and no stop waits for connections to close.
-func (f *Fleet) BeginStop() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.stopping = true
-}
-
-// Stop is like BeginStop, and also shuts down every replica and waits until all are gone.
+// Stop shuts down every replica, without a drain, and waits until all are gone. Nothing starts afterwards.
 func (f *Fleet) Stop() {
-	f.BeginStop()
 	f.mu.Lock()
+	f.stopping = true
 	all := slices.Collect(maps.Values(f.workloads))
 	f.mu.Unlock()
 	f.stopInOrder(all)
@@ -88,11 +81,11 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 				continue
 			}
 			for _, r := range w.activeReplicas() {
-				if !f.stopping { // otherwise the edges have already finished their calls
+				if !f.stopping && !w.isDrained {
 					r.drainTimeout = max(wire.RemovalDrainTimeout-time.Since(w.leavingSince), wire.WatchDrainTimeout)
-					r.status.AwaitsDisconnect = true
-					r.status.IsLeaving = true
 				}
+				r.status.AwaitsDisconnect = true
+				r.status.IsLeaving = true
 				r.requestStop()
 			}
 			stopping = append(stopping, w.sortedReplicas()...)
@@ -103,6 +96,22 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 			<-r.done
 		}
 	}
+}
+
+// StopBatches divides functions into the groups that stop together, each before those that it depends on.
+func (f *Fleet) StopBatches(names []string) (batches [][]string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for remaining := f.findWorkloads(names); len(remaining) > 0; {
+		var batch []*workload
+		batch, remaining = splitByDependents(remaining)
+		var batchNames []string
+		for _, w := range batch {
+			batchNames = append(batchNames, w.fn.Name)
+		}
+		batches = append(batches, batchNames)
+	}
+	return batches
 }
 
 // splitByDependents separates the workloads on which none of the others depends from the rest. If there is no

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/slimfaas/slimfaas/deploy/internal/manifest"
@@ -75,7 +74,6 @@ type Restarter struct {
 	config           Config
 	restartRequested notify.Signal
 	startRequested   notify.Signal
-	drainRequested   notify.Signal
 
 	// A helper's failure, the reason for its last crash, is published until it has run for recoveryUptime. Only run
 	// uses these two.
@@ -98,7 +96,6 @@ func (s Starter) Start(config Config) *Restarter {
 		config:           config,
 		restartRequested: notify.NewSignal(),
 		startRequested:   notify.NewSignal(),
-		drainRequested:   notify.NewSignal(),
 		stopCh:           make(chan struct{}),
 	}
 	r.runWG.Go(r.run)
@@ -116,9 +113,6 @@ func (r *Restarter) RequestRestart() { r.restartRequested.Send() }
 
 // RequestStart is like RequestRestart, whatever the policy.
 func (r *Restarter) RequestStart() { r.startRequested.Send() }
-
-// RequestDrain sends SIGUSR1 to the process, which must be an edge.
-func (r *Restarter) RequestDrain() { r.drainRequested.Send() }
 
 // Shutdown stops the process permanently and waits for it.
 func (r *Restarter) Shutdown() {
@@ -252,8 +246,6 @@ func (r *Restarter) awaitExit(p *process.Process) bool {
 		select {
 		case <-recovered:
 			r.failure = ""
-		case <-r.drainRequested:
-			p.Signal(syscall.SIGUSR1)
 		case <-p.Done():
 			return true
 		case <-r.stopCh:

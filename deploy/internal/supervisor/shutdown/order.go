@@ -34,8 +34,8 @@ type programs struct {
 	functions       []function
 	processes       []helper
 	jobDependencies []string // the names in the jobs' DependsOn
-	// prefersOneStep is set for a whole stack without TCP ports, whose edges have stopped. Its programs do not wait for
-	// each other without a reason.
+	// prefersOneStep is set for a whole stack without TCP ports. Its programs do not wait for each other without a
+	// reason.
 	prefersOneStep bool
 }
 
