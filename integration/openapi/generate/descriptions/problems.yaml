@@ -52,7 +52,7 @@ problems:
     action: Check the caller's connection and retry. Send the body without long pauses.
   broken-function:
     statuses: [503]
-    meaning: The function's configuration is invalid, or its container [lacks a path that it mounts](diagnostics.md#a-mounted-path-is-missing), or is on no network that SlimFaas can reach.
+    meaning: The function's configuration is invalid, or its container [lacks a path that it mounts](diagnostics.md#a-mounted-path-is-missing), or is on no network that SlimFaas can reach. On a laptop, its project may be stopping.
     action: Run `slimfaas explain FUNCTION`, which names each problem, and correct them.
   caller-limit:
     statuses: [429]
