@@ -113,11 +113,16 @@ func TestWatchRestartsForEverySave(t *testing.T) {
 	writeFile(t, up.dir, "config.json", "[]")
 	expectState("version 2 new []")
 
-	writeFile(t, up.dir, "app.js", "a typo(")
+	// The restarting worker must not see an empty file, because it would exit with 0 and be done.
+	replaceApp := func(source string) {
+		writeFile(t, up.dir, "app.tmp", source)
+		harness.Must(t, os.Rename(filepath.Join(up.dir, "app.tmp"), filepath.Join(up.dir, "app.js")))
+	}
+	replaceApp("a typo(")
 	up.awaitOutput("crash 3, restarting in 4s")
-	writeFile(t, up.dir, "app.js", "process.exit(7)")
+	replaceApp("process.exit(7)")
 	up.awaitOutput("exit status 7.*crash 1,") // an edit resets the crash count, so the restart is not delayed
-	writeFile(t, up.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 3", 1))
+	replaceApp(strings.Replace(versionedApp, "version 1", "version 3", 1))
 	expectState("version 3 new []")
 
 	if events := up.Output(); strings.Count(events, "assets with") != 2 {
