@@ -25,7 +25,10 @@ const file = async path => { while (!fs.existsSync(path)) await new Promise(done
 const hooks = require('./hooks.js')({log, call, file})
 require('node:http').createServer(async (req, res) => {
   if (req.url !== '/health') log('got ' + req.url)
-  if (req.url === '/hold') await file('release').then(() => call('/function/store/')).then(s => log('continued with ' + s))
+  if (req.url === '/hold') {
+    await file('release')
+    log('continued with ' + await call('/function/store/'))
+  }
   res.end('ok')
 }).listen(process.env.PORT ?? 0, '127.0.0.1', () => (log('started'), hooks[name + ' starts']?.()))
 process.on('SIGTERM', async () => { log('is stopping'); await hooks[name + ' stops']?.(); process.exit() })
@@ -100,7 +103,8 @@ func TestStoppingFunctionCanWriteEverywhere(t *testing.T) {
   log('data ' + await call('/data/sets/state', 'POST'))
   log('dependency ' + await call('/function/store/sync', 'POST'))
   log('itself ' + await call('/function/shop/sync', 'POST'))
-  log('async ' + await call('/async-function/shop/own', 'POST') + ' ' + await call('/async-function/store/other', 'POST'))
+  log('own async ' + await call('/async-function/shop/own', 'POST'))
+  log('other async ' + await call('/async-function/store/other', 'POST'))
   log('job ' + await call('/job/report', 'POST'))
   await call('/publish-event/news/event', 'POST')
 }`, `jobs:
@@ -110,7 +114,8 @@ func TestStoppingFunctionCanWriteEverywhere(t *testing.T) {
 		up.Get("/", "ok")
 		up.runCLI("down")
 		events := readEventLog(dir)
-		wantSubstrings(t, events, "shop data 200", "shop dependency 200", "shop itself 503", "shop async 202 202", "shop job 202")
+		wantSubstrings(t, events, "shop data 200", "shop dependency 200", "shop itself 503",
+			"shop own async 202", "shop other async 202", "shop job 202")
 		for _, unwanted := range []string{"got /own", "got /other", "got /event", "report ran"} {
 			if strings.Contains(events, unwanted) {
 				t.Errorf("events = %q, want no %q during the stop", events, unwanted)

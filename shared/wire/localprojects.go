@@ -22,8 +22,8 @@ type LocalStop struct {
 	Functions []string `json:"functions,omitempty"`
 	// IsWholeStack stands for all functions, and makes the edge close its public HTTP ports for good.
 	IsWholeStack bool `json:"wholeStack,omitempty"`
-	// RefusesCalls selects the second stage, which precedes the functions' stop signal. The edge refuses their sync calls
-	// unless those are nested, closes their standing connections, and waits until no call is open.
+	// RefusesCalls selects the second stage, which precedes the functions' stop signal. The edge refuses their sync
+	// calls unless those are nested, closes their standing connections, and waits until no call is open.
 	RefusesCalls bool      `json:"refusesCalls,omitempty"`
 	Deadline     time.Time `json:"deadline"` // of the wait
 }

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,9 +18,11 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/app"
+	"github.com/slimfaas/slimfaas/shared/keygen"
 	"github.com/slimfaas/slimfaas/shared/program/settings"
 	"github.com/slimfaas/slimfaas/shared/testkit"
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 func testOptions(t *testing.T) app.Options {
@@ -311,5 +314,44 @@ func TestPublicListenerTLS(t *testing.T) {
 	}
 	if code, _ := get(t, "http://"+a.InternalAddr().String()+"/health"); code != 200 {
 		t.Errorf("internal: %d", code)
+	}
+}
+
+// A web page can send a POST to the admin port of a laptop.
+func TestStopRouteRequiresTheToken(t *testing.T) {
+	testkit.SkipIfShort(t)
+	t.Parallel()
+	options := testOptions(t)
+	options.Listen.StackPort = int(netip.MustParseAddrPort(unusedAddress(t)).Port())
+	options.Links.SecretsDir = t.TempDir()
+	if err := keygen.EnsureSecrets(options.Links.SecretsDir); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	a, err := app.New(ctx, options, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := a.Listen(ctx); err != nil {
+		t.Fatal(err)
+	}
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
+	t.Cleanup(func() {
+		<-runResult
+		a.Close()
+	})
+	resp, err := testkit.Client.Post("http://"+a.AdminAddr().String()+wire.LocalPathStop, "text/plain",
+		strings.NewReader(`{"wholeStack": true}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusUnauthorized {
+		t.Errorf("POST without the token = %d, want 401", resp.StatusCode)
+	}
+	if status, _ := get(t, "http://"+a.PublicAddr().String()+"/health"); status != http.StatusOK {
+		t.Errorf("the public port responds with %d afterwards, want 200", status)
 	}
 }
