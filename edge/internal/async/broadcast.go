@@ -60,19 +60,20 @@ func (d *Deliverer) broadcast(
 		slots <- struct{}{}
 		requests.Go(func() {
 			result := d.sendRequest(ctx, a, lease, request, a.headersFor(lease, extraHeaders), nil)
-			results[i] = replicaResult{TryResult: result, replica: lease.Name}
+			results[i] = replicaResult{TryResult: result, replica: lease.Name, hasLeft: lease.HasLeft()}
 			if lease != granted {
-				results[i].hasLeft = lease.HasLeft()
 				lease.End()
 			}
 			<-slots
 		})
 	}
 	requests.Wait()
-	// No retry could help a replica that has left.
-	results = slices.DeleteFunc(results, func(r replicaResult) bool {
-		return r.hasLeft && r.verdict(f.Spec()) != verdictSucceeded
-	})
+	// No retry could help a replica that has left, but the message must reach one.
+	if slices.ContainsFunc(results, func(r replicaResult) bool { return !r.hasLeft }) {
+		results = slices.DeleteFunc(results, func(r replicaResult) bool {
+			return r.hasLeft && r.verdict(f.Spec()) != verdictSucceeded
+		})
+	}
 	return decideBroadcast(mode, f.Spec(), results)
 }
 
