@@ -138,7 +138,7 @@ func cutVisibilityPrefix(item string) (rest string, v Visibility, ok bool) {
 // readSubscriptions reads SlimFaas/SubscribeEvents. A prefix that is not a visibility stays part of the
 // event's name, whereas SlimFaas for .NET drops it. S3 events (`s3:ObjectCreated:Put`), URNs and Redis
 // keyspace events all contain colons.
-func (a annotationSet) readSubscriptions(defaultValue Visibility) (subscriptions []Subscription, withoutPrefix []string) {
+func (a annotationSet) readSubscriptions(defaultValue Visibility) (subscriptions []Subscription, unprefixed []string) {
 	items, _ := a.listItems(AnnotationSubscribeEvents)
 	a.warnPublicAfterPrivate(AnnotationSubscribeEvents, items, defaultValue)
 	for _, item := range items {
@@ -156,12 +156,12 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) (subscriptions
 			a.warnPattern(AnnotationSubscribeEvents, name, "list each event by its name")
 		}
 		isFirst := !slices.ContainsFunc(subscriptions, func(s Subscription) bool { return s.Name == name })
-		if !ok && v == Public && isFirst {
-			withoutPrefix = append(withoutPrefix, name)
+		if !ok && isFirst {
+			unprefixed = append(unprefixed, name)
 		}
 		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
 	}
-	return subscriptions, withoutPrefix
+	return subscriptions, unprefixed
 }
 
 // warnPublicAfterPrivate warns about a list of subscriptions such as `Private:paid,refunded`, whose keyword seems to

@@ -36,11 +36,11 @@ type Specification struct {
 	// DependsOn names the dependencies that must be ready before this function starts.
 	DependsOn       []string       `json:"DependsOn,omitempty" ref:"SlimFaas/DependsOn"`
 	SubscribeEvents []Subscription `json:"SubscribeEvents,omitempty"`
-	// EventsWithoutPrefix (extension) names those of SubscribeEvents that are public only by DefaultVisibility.
+	// EventsWithoutPrefix (extension) names those of SubscribeEvents whose visibility is only DefaultVisibility.
 	EventsWithoutPrefix []string `json:"EventsWithoutPrefix,omitempty"`
 	// SubscribeStreams lists the streams whose messages the function receives, each of them once.
 	SubscribeStreams []StreamSubscription `json:"SubscribeStreams,omitempty"`
-	// StreamsWithoutPrefix (extension) names those of SubscribeStreams that are public only by DefaultVisibility.
+	// StreamsWithoutPrefix (extension) names those of SubscribeStreams whose visibility is only DefaultVisibility.
 	StreamsWithoutPrefix []string `json:"StreamsWithoutPrefix,omitempty"`
 	// StreamsUnknown (extension) is true if SubscribeStreams may not be what the user meant, because a stream
 	// annotation is invalid or misspelled, or a worker's record lists no streams. Only the scaler needs it.

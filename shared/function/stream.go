@@ -158,7 +158,7 @@ func (a annotationSet) readStreamValues(spec *Specification) {
 				MaxLength:     maxLength,
 				DeliveryMode:  mode,
 			})
-			if !ok && visibility == Public {
+			if !ok {
 				spec.StreamsWithoutPrefix = append(spec.StreamsWithoutPrefix, name)
 			}
 		}

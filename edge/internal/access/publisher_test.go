@@ -8,6 +8,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+func TestRelayNeedsKeyOfPrivateSubscriber(t *testing.T) {
+	t.Parallel()
+	spec, _ := function.Parse("api", map[string]string{
+		function.AnnotationDefaultVisibility: "Private",
+		function.AnnotationRequireKey:        "true",
+		function.AnnotationSubscribeEvents:   "news",
+		function.AnnotationSubscribeStream:   "news",
+	})
+	relay := &wire.Publisher{Forwarded: true, Keys: &wire.PublisherKeys{}}
+	event := access.DecideEventDelivery(&spec, "news", "/", relay)
+	message := access.StreamSubscription{Stream: "news", Spec: &spec}.DecideMessage("/", relay)
+	if event != access.DenyNoKey || message != access.DenyNoKey {
+		t.Errorf("decisions on the event and the message = %v and %v, want DenyNoKey", event, message)
+	}
+}
+
 func TestEventsAndStreamsFollowKeysAndHost(t *testing.T) {
 	t.Parallel()
 	external := func(keys *wire.PublisherKeys) *wire.Publisher { return &wire.Publisher{External: true, Keys: keys} }
