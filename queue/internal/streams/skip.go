@@ -17,17 +17,18 @@ func (s *Service) Skip(ctx context.Context, backlog stream.Backlog, limit uint64
 	if s.config.Node.KindVersion(stream.Kind.Name) >= stream.Version7 {
 		command.Version = stream.Version7
 	}
+	var count uint64
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*stream.State](m); command.GetVersion() == stream.Version7 {
-			command.SkipEnds = state.SkipEnds(backlog)
+			command.SkipEnds, count = state.SkipEnds(backlog)
 		} else {
-			limit = min(limit, state.SkippableOf(backlog))
+			count = state.SkippableOf(backlog)
 		}
 	})
-	if limit == 0 {
+	if limit == 0 || count == 0 {
 		return 0, nil
 	}
-	command.Command = &wire.StreamCommand_Skip{Skip: min(limit, backlog.Count)}
+	command.Command = &wire.StreamCommand_Skip{Skip: min(limit, count)}
 	results, err := s.propose(ctx, command)
 	if err != nil {
 		return 0, err

@@ -274,26 +274,33 @@ func (s *State) BacklogOf(function string) Backlog {
 			continue
 		}
 		backlog.spans[stream.generation] = span{sub.record.GetNext(), stream.record.GetLast()}
-		for number := sub.record.GetNext(); number <= stream.record.GetLast(); number++ {
-			if s.isAddressedTo(stream.message(number), sub) {
-				backlog.Count++
-			}
-		}
+		backlog.Count += s.countAddressed(stream, sub, stream.record.GetLast())
 	}
 	return backlog
 }
 
-// SkipEnds returns the ends of a skip command that drops what is left of a backlog. It leaves out a stream that has
-// been replayed from an earlier message since.
-func (s *State) SkipEnds(backlog Backlog) map[string]uint64 {
-	ends := map[string]uint64{}
+// SkipEnds returns the ends of a skip command that drops what is left of a backlog, and the number of those messages.
+// It leaves out a stream that has been replayed from an earlier message since.
+func (s *State) SkipEnds(backlog Backlog) (ends map[string]uint64, count uint64) {
+	ends = map[string]uint64{}
 	for _, stream := range s.all {
 		sub, _ := stream.findSubscription(backlog.Function)
 		if span, ok := backlog.spans[stream.generation]; ok && sub != nil && sub.record.GetNext() >= span.first {
 			ends[stream.generation.String()] = span.last
+			count += s.countAddressed(stream, sub, span.last)
 		}
 	}
-	return ends
+	return ends, count
+}
+
+// countAddressed counts a subscriber's messages up to the number last that are not calls yet.
+func (s *State) countAddressed(stream *Stream, sub *subscription, last uint64) (count uint64) {
+	for number := sub.record.GetNext(); number <= last; number++ {
+		if s.isAddressedTo(stream.message(number), sub) {
+			count++
+		}
+	}
+	return count
 }
 
 // CallsOf returns the IDs of the calls that the messages of a backlog have become.

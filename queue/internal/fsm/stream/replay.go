@@ -39,12 +39,7 @@ func (s *Stream) countUnprocessed(sub *subscription, end uint64) (count uint64) 
 			count++
 		}
 	}
-	for number := sub.record.GetNext(); number < end; number++ {
-		if s.state.isAddressedTo(s.message(number), sub) {
-			count++
-		}
-	}
-	return count
+	return count + s.state.countAddressed(s, sub, end-1)
 }
 
 // replay replaces a subscription with one that starts at another message.
