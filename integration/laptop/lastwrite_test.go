@@ -14,8 +14,8 @@ import (
 )
 
 // stopScript is a function or a process, named by its argument, that logs its requests to events.log. It holds one for
-// /hold until the file "release" exists, and then calls the function "store". It runs the hooks "NAME starts" and
-// "NAME stops" of hooks.js.
+// /hold until the file "release" exists, and then calls the function "store". For /later, it does so between a 202
+// and a callback. It runs the hooks "NAME starts" and "NAME stops" of hooks.js.
 const stopScript = `const fs = require('node:fs'), name = process.argv[2]
 const log = line => fs.appendFileSync('events.log', name + ' ' + line + '\n')
 const headers = {'Content-Type': 'application/json'}
@@ -29,6 +29,14 @@ require('node:http').createServer(async (req, res) => {
     await file('release')
     log('continued with ' + await call('/function/store/'))
   }
+  if (req.url === '/later') {
+    res.writeHead(202).end()
+    await file('release')
+    log('continued with ' + await call('/function/store/'))
+    const id = req.headers['slimfaas-element-id']
+    return log('callback ' + await call('/async-function-callback/' + name + '/' + id + '/success', 'POST'))
+  }
+  if (req.url === '/feed') return res.writeHead(200, {'Content-Type': 'text/event-stream'}).write('data: 1\n\n')
   res.end('ok')
 }).listen(process.env.PORT ?? 0, '127.0.0.1', () => (log('started'), hooks[name + ' starts']?.()))
 process.on('SIGTERM', async () => { log('is stopping'); await hooks[name + ' stops']?.(); process.exit() })
@@ -130,6 +138,12 @@ func TestStoppingFunctionCanWriteEverywhere(t *testing.T) {
 }
 
 func TestStopLetsRunningAttemptFinishWhileEverythingServes(t *testing.T) {
+	for _, path := range []string{"/hold", "/later"} {
+		t.Run(path[1:], func(t *testing.T) { checkAttemptFinishesDuringStop(t, path) })
+	}
+}
+
+func checkAttemptFinishesDuringStop(t *testing.T, path string) {
 	forBothStops(t, endlessDrain, func(t *testing.T, m Machine) {
 		// The worker learns that the stop has begun when its events no longer arrive.
 		up := m.Up(t, writeShop(t, `'worker starts': async () => {
@@ -138,8 +152,8 @@ func TestStopLetsRunningAttemptFinishWhileEverythingServes(t *testing.T) {
   for (let before; before !== count();) { before = count(); await call('/publish-event/news/event', 'POST') }
   fs.writeFileSync('release', '')
 }`, stopScriptWorker))
-		up.runCLI("call", "shop", "/hold", "--async")
-		up.awaitEvent("shop got /hold", 1)
+		up.runCLI("call", "shop", path, "--async")
+		up.awaitEvent("shop got "+path, 1)
 		writeFile(t, up.dir, "publish", "")
 		up.awaitEvent("store got /event", 1)
 		up.runCLI("down")
@@ -162,6 +176,70 @@ func TestAttemptThatOutlastsTheDrainIsRepeated(t *testing.T) {
 		up.awaitEvent("shop got /hold", 1)
 		up.runCLI("down")
 		m.Up(t, dir).awaitEvent("shop got /hold", 2)
+	})
+}
+
+func TestCallbackAfterTheDrainIsRefused(t *testing.T) {
+	forBothStops(t, time.Second, func(t *testing.T, m Machine) {
+		up := m.Up(t, writeShop(t, `'shop stops': async () => {
+  require('node:fs').writeFileSync('release', '')
+  while (!require('node:fs').readFileSync('events.log', 'utf8').includes('callback')) await call('/health')
+}`, ""))
+		up.runCLI("call", "shop", "/later", "--async")
+		up.awaitEvent("shop got /later", 1)
+		up.runCLI("down")
+		wantSubstrings(t, readEventLog(up.dir), "shop callback 503")
+	})
+}
+
+// The worker saves only when its requests have returned. The stop waits for that for ten minutes.
+func TestStopEndsWaitsThatCannotEndByThemselves(t *testing.T) {
+	const waitForCall = `'worker stops': async () => {
+  const url = process.env.SLIMFAAS_URL, accepted = await fetch(url + '/async-function/store/')
+  const began = Date.now(), status = await call('/async-calls/' + accepted.headers.get('slimfaas-element-id') + '?wait=60s')
+  log('call ' + status + (Date.now() - began < 60000 ? ' early' : ' late'))
+}`
+	forBothStops(t, endlessDrain, func(t *testing.T, m Machine) {
+		up := m.Up(t, writeShop(t, waitForCall, stopScriptWorker))
+		up.awaitEvent("worker started", 1)
+		up.runCLI("down")
+		wantSubstrings(t, readEventLog(up.dir), "worker call 200 early")
+	})
+	t.Run("event stream", func(t *testing.T) {
+		harness.LimitedParallel(t)
+		up := machineWithDrain(t, endlessDrain).Up(t, writeShop(t,
+			`'worker stops': async () => log('feed ' + await call('/function/store/feed'))`, stopScriptWorker))
+		up.Get("/", "ok")
+		up.awaitEvent("worker started", 1)
+		up.runCLI("down")
+		wantSubstrings(t, readEventLog(up.dir), "worker feed 200")
+	})
+}
+
+// The process is a WebSocket worker. It submits a call for itself when it is told to stop, and waits for its result.
+func TestStoppingProjectsWorkerGetsNoDelivery(t *testing.T) {
+	forBothStops(t, endlessDrain, func(t *testing.T, m Machine) {
+		up := m.Up(t, writeShop(t, `'worker starts': () => {
+  const socket = new WebSocket(process.env.SLIMFAAS_URL.replace('http', 'ws') + '/ws')
+  const send = (type, correlationId, payload) => socket.send(JSON.stringify({type, correlationId, payload}))
+  socket.onopen = () => send(0, '1', {functionName: 'billing', configuration: {}})
+  socket.onmessage = ({data}) => {
+    const {type, correlationId, payload} = JSON.parse(data)
+    if (type === 1) log('registered')
+    if (type === 2) log('delivery ' + payload.path), send(3, correlationId, {elementId: payload.elementId, statusCode: 200})
+  }
+}, 'worker stops': async () => {
+  const accepted = await fetch(process.env.SLIMFAAS_URL + '/async-function/billing/late')
+  log('submitted ' + accepted.status)
+  await call('/async-calls/' + accepted.headers.get('slimfaas-element-id') + '?wait=60s')
+}`, stopScriptWorker))
+		up.awaitEvent("worker registered", 1)
+		up.runCLI("call", "billing", "/early", "--async")
+		up.awaitEvent("worker delivery early", 1)
+		up.runCLI("down")
+		if events := readEventLog(up.dir); !strings.Contains(events, "submitted 202") || strings.Contains(events, "late") {
+			t.Errorf("events = %q, want a call that is accepted and not delivered", events)
+		}
 	})
 }
 

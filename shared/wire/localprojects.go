@@ -17,9 +17,12 @@ const LocalPathStop = "/stop"
 // LocalStop is a stage of the stop of a project or a whole stack.
 //
 // In the first, the functions get no more async attempts and events, but still serve. The edge waits for the calls that
-// are running, and cancels the attempts that remain at the deadline, so that no handler takes a refusal for a result.
+// are running or owe a callback. At the deadline it cancels the attempts that remain, and refuses their callbacks, so
+// that none of these handlers takes a refusal for a result.
 type LocalStop struct {
 	Functions []string `json:"functions,omitempty"`
+	// ProcessGroups are those of the project's processes. The edge adds the functions of their workers to Functions.
+	ProcessGroups []int `json:"processGroups,omitempty"`
 	// IsWholeStack stands for all functions, and makes the edge close its public HTTP ports for good.
 	IsWholeStack bool `json:"wholeStack,omitempty"`
 	// RefusesCalls selects the second stage, which precedes the functions' stop signal. The edge refuses their sync

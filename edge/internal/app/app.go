@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -116,6 +117,8 @@ type App struct {
 	serving        servingProbe
 	drainStartedAt atomic.Pointer[time.Time]
 	shutdown       chan struct{} // closed when the edge stops accepting requests
+	waitsEnded     chan struct{} // closed by endWaits, at the latest with shutdown
+	endWaits       func()        // ends the requests that wait for data, logs or status changes
 	stackStopping  notify.Signal // asks Run to close the public HTTP ports
 	publicClosed   chan struct{} // closed when it has done so
 }
@@ -145,8 +148,10 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		departedReplicas: deadpeer.NewDeparted(),
 		shutdown:         make(chan struct{}),
 		stackStopping:    notify.NewSignal(),
+		waitsEnded:       make(chan struct{}),
 		publicClosed:     make(chan struct{}),
 	}
+	a.endWaits = sync.OnceFunc(func() { close(a.waitsEnded) })
 	a.projects = projects.New(projects.Options{
 		StackPort: options.Listen.StackPort,
 		File:      options.Listen.ProjectsFile,

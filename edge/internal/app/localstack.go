@@ -114,6 +114,7 @@ func (a *App) serveStop(ctx context.Context, w http.ResponseWriter, stop *wire.L
 		case <-a.shutdown:
 		}
 	}
+	stop.Functions = append(stop.Functions, a.findWorkersOf(ctx, stop.ProcessGroups)...)
 	endStop := a.functions.BeginStop(stop)
 	waitCtx, cancel := context.WithDeadline(ctx, stop.Deadline)
 	defer cancel()
@@ -123,6 +124,9 @@ func (a *App) serveStop(ctx context.Context, w http.ResponseWriter, stop *wire.L
 		a.drainFunctions(waitCtx, stop)
 	}
 	_ = http.NewResponseController(w).Flush() // after an error, ctx is done
+	if stop.IsWholeStack {
+		a.releaseWaitingPrograms(ctx)
+	}
 	select {
 	case <-ctx.Done():
 	case <-a.shutdown:
@@ -132,12 +136,37 @@ func (a *App) serveStop(ctx context.Context, w http.ResponseWriter, stop *wire.L
 	}
 }
 
+// findWorkersOf returns the functions whose workers all belong to the process groups.
+func (a *App) findWorkersOf(ctx context.Context, groups []int) []string {
+	finder := sockowner.NewFinder(func(context.Context) ([]int, error) { return groups, nil })
+	return a.workerHub.FunctionsOnlyOf(func(conn sockowner.Conn) bool {
+		group, _ := finder.Find(ctx, conn) // after an error, the owner is unknown
+		return group != 0
+	})
+}
+
+// stopSilenceTimeout is how long a WebSocket or an event stream may be silent while the programs of a stack stop.
+const stopSilenceTimeout = time.Second
+
+// releaseWaitingPrograms ends the requests that wait for news, until ctx is done or the edge shuts down. A program that
+// waits in one may not look at its stop signal, and would be killed before it has saved its state.
+func (a *App) releaseWaitingPrograms(ctx context.Context) {
+	a.endWaits()
+	for notify.Sleep(ctx, stopSilenceTimeout) && a.drainStartedAt.Load() == nil {
+		for _, f := range a.functions.All() {
+			f.CloseConnectionsSilentSince(time.Now().Add(-stopSilenceTimeout))
+		}
+	}
+}
+
 // stopPollInterval is how often a stage of a stop checks for open calls.
 const stopPollInterval = 10 * time.Millisecond
 
 // drainFunctions waits for the calls from before a stop until ctx is done, and cancels the attempts that remain.
 func (a *App) drainFunctions(ctx context.Context, stop *wire.LocalStop) {
-	for slices.ContainsFunc(a.functions.CoveredBy(stop), (*replica.Function).HasCallsFromBeforeStop) {
+	// In this order, because a call passes from each of these to the next.
+	for slices.ContainsFunc(a.functions.CoveredBy(stop), (*replica.Function).HasCallsFromBeforeStop) ||
+		a.asyncDeliverer.HasAttemptsOf(stop.Covers) || a.awaitsCallbacks(ctx, stop) {
 		if !notify.Sleep(ctx, stopPollInterval) {
 			for _, f := range a.functions.CoveredBy(stop) {
 				a.asyncDeliverer.CancelAttempts(f.Name())
@@ -145,6 +174,17 @@ func (a *App) drainFunctions(ctx context.Context, stop *wire.LocalStop) {
 			return
 		}
 	}
+}
+
+// awaitsCallbacks reports whether a running process of the stopping functions owes a callback. A queue that does not
+// respond could not record one.
+func (a *App) awaitsCallbacks(ctx context.Context, stop *wire.LocalStop) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	report, _ := a.queueClient.Demand(ctx)
+	return slices.ContainsFunc(report.GetFunctions(), func(d *wire.FunctionDemand) bool {
+		return stop.Covers(d.GetFunction()) && d.GetAwaiting() > d.GetAbandoned()
+	})
 }
 
 // disconnectFunctions closes the connections to functions that refuse calls, because a server may wait for them before

@@ -109,7 +109,7 @@ func (a *App) registerRoutes(syncHandler *synccall.Handler, metricsHandler http.
 	logapi.Register(a.api, logapi.Routes{
 		Queue:       a.queueClient,
 		ReaderSlots: longPollSlots,
-		Shutdown:    a.shutdown,
+		Shutdown:    a.waitsEnded,
 		Log:         a.log,
 	})
 	eventapi.Register(a.api, eventapi.Routes{
@@ -132,7 +132,7 @@ func (a *App) registerStatusRoutes(metricsHandler http.Handler) {
 	statusapi.Register(a.api)
 	statusapi.RegisterStream(a.api, statusapi.Stream{
 		QueueLengths: dashboard.NewQueueLengthReader(a.queueClient),
-		Shutdown:     a.shutdown,
+		Shutdown:     a.waitsEnded,
 		StreamSlots:  a.newSlots("status streams", int64(a.options.Listen.MaxLongPolls)),
 	})
 	statusapi.RegisterHome(a.api, a.newHome())
@@ -185,7 +185,7 @@ func (a *App) registerDataRoutes(uploader *async.Uploader, longPollSlots *quota.
 		UploadSlots:   a.newSlots("file uploads", options.Data.MaxFileTransfers),
 		DownloadSlots: a.newSlots("file downloads", options.Data.MaxFileTransfers),
 		LongPollSlots: longPollSlots,
-		Shutdown:      a.shutdown,
+		Shutdown:      a.waitsEnded,
 		Log:           a.log,
 	})
 }

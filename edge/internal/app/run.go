@@ -113,6 +113,7 @@ func (a *App) Run(ctx context.Context) error {
 	closeFunctionPorts()
 	servingTasks.Go(func() error { a.functionPorts.Drain(a.options.Drain.Timeout); return nil })
 	close(a.shutdown)
+	a.endWaits()
 	stopServing()
 	backgroundTasks.Go(func() error { a.closeStandingConns(deliveringCtx); return nil })
 	err := servingTasks.Wait()

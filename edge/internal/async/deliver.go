@@ -473,6 +473,19 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 	}
 }
 
+// HasAttemptsOf reports whether the queue has yet to record the result of an attempt that this edge has begun for one
+// of the matching functions.
+func (d *Deliverer) HasAttemptsOf(matches func(function string) bool) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, a := range d.heldAttempts {
+		if matches(a.grant.GetFunction()) && a.result.GetOutcome() != wire.TryOutcome_TRY_OUTCOME_RELEASED {
+			return true
+		}
+	}
+	return false
+}
+
 // CancelAttempts aborts the running attempts of a function. They count as attempts without a response.
 func (d *Deliverer) CancelAttempts(function string) {
 	d.mu.Lock()

@@ -38,6 +38,23 @@ func BeginLongPoll(
 	return wait, func() { slots.Release(info.QuotaKey(), 1) }, true
 }
 
+// localPollSlice is how soon a long poll notices the stop of a local project.
+const localPollSlice = 500 * time.Millisecond
+
+// LongPoll calls read with the time for which the queue may hold it. On a local stack, a stop can make the wait
+// pointless, so read is repeated with short times until it reports that the wait is over.
+func (a *API) LongPoll(wait time.Duration, read func(wait time.Duration) (isOver bool)) {
+	if a.Projects == nil {
+		read(wait)
+		return
+	}
+	deadline := time.Now().Add(wait)
+	for isOver := false; !isOver; {
+		isOver = read(min(wait, localPollSlice)) || wait <= localPollSlice
+		wait = max(0, time.Until(deadline))
+	}
+}
+
 // ParseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
 // absent, and at most MaxLongPollWait.
 func ParseWait(query string) (time.Duration, bool) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/slimfaas/slimfaas/edge/internal/loadreport"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -54,6 +55,19 @@ func (f *Function) RefusesCalls() bool {
 	return slices.ContainsFunc(f.set.currentStops(), func(stop *wire.LocalStop) bool {
 		return stop.Covers(f.name) && (stop.RefusesCalls || (f.HasWorkers() && len(f.Replicas()) == 0))
 	})
+}
+
+// RefusesCallbacks reports whether the stop of the function's project has ceased to wait for its attempts. A handler
+// may have been refused since, so its call must be repeated whatever it reports.
+func (f *Function) RefusesCallbacks() bool {
+	return slices.ContainsFunc(f.set.currentStops(), func(stop *wire.LocalStop) bool {
+		return stop.Covers(f.name) && !stop.RefusesCalls && time.Now().After(stop.Deadline)
+	})
+}
+
+// IsStackStopping reports whether a whole local stack has begun to stop.
+func (s *Set) IsStackStopping() bool {
+	return slices.ContainsFunc(s.currentStops(), func(stop *wire.LocalStop) bool { return stop.IsWholeStack })
 }
 
 // stopForbids reports whether the stop of the function's project rules out a lease.
@@ -113,10 +127,19 @@ func (s *replicaState) hasCallsFromBeforeStop() bool {
 
 // CloseStandingConnections closes the function's WebSockets, event streams and TCP connections.
 func (f *Function) CloseStandingConnections() {
+	f.closeStandingIf(func(*Connection) bool { return true })
+}
+
+// CloseConnectionsSilentSince closes the function's WebSockets and event streams that have had no traffic since then.
+func (f *Function) CloseConnectionsSilentSince(since time.Time) {
+	f.closeStandingIf(func(c *Connection) bool { return c.kind <= WebSocket && c.lastActivityAt.Load() <= since.UnixNano() })
+}
+
+func (f *Function) closeStandingIf(matches func(*Connection) bool) {
 	for _, s := range f.allReplicaStates() {
 		s.connections.mu.Lock()
 		for c := range s.connections.open {
-			if c.isStanding && !c.MustClose() {
+			if c.isStanding && !c.MustClose() && matches(c) {
 				c.close()
 			}
 		}

@@ -21,6 +21,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
@@ -34,6 +35,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 	"github.com/slimfaas/slimfaas/shared/api/problem"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
+	"github.com/slimfaas/slimfaas/shared/util/sockowner"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -235,6 +237,27 @@ func (h *Hub) allConns() []*conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.AppendSeq(make([]*conn, 0, len(h.conns)), maps.Values(h.conns))
+}
+
+// FunctionsOnlyOf returns the functions of which every worker on this edge has a connection that matches.
+func (h *Hub) FunctionsOnlyOf(matches func(sockowner.Conn) bool) (names []string) {
+	h.mu.Lock()
+	listed := make(map[string][]*conn, len(h.listedConnsByFunction))
+	for name, conns := range h.listedConnsByFunction {
+		listed[name] = slices.Clone(conns)
+	}
+	h.mu.Unlock()
+	isOther := func(c *conn) bool {
+		client, _ := netip.ParseAddrPort(c.ws.RemoteAddr().String()) // an invalid address matches nothing
+		server, _ := netip.ParseAddrPort(c.ws.LocalAddr().String())
+		return !matches(sockowner.Conn{Client: client, Server: server})
+	}
+	for name, conns := range listed {
+		if len(conns) > 0 && !slices.ContainsFunc(conns, isOther) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // ConnCount returns the number of worker connections.

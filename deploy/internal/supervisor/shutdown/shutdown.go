@@ -73,7 +73,13 @@ func (s *Stopper) StopProject(parts manifest.Parts, processes []*helpers.Helper)
 	defer endStages()
 	functionNames := manifest.FunctionNames(parts.Functions)
 	processes = s.Helpers.Take(processes)
-	s.stopPrograms(ctx, wire.LocalStop{Functions: functionNames}, parts, processes)
+	drain := wire.LocalStop{Functions: functionNames}
+	for _, h := range processes {
+		if p := h.Running(); p != nil {
+			drain.ProcessGroups = append(drain.ProcessGroups, p.PID)
+		}
+	}
+	s.stopPrograms(ctx, drain, parts, processes)
 	s.Helpers.ReleasePorts(processes)
 	s.Jobs.Remove(jobNamesOf(parts))
 	s.Fleet.Remove(functionNames, func() { s.Components.Edges().AwaitUnpublished(parts.Functions) })

@@ -308,6 +308,12 @@ func (a Routes) serveCallback(w http.ResponseWriter, r *http.Request, info *http
 		refuseInvalidCallID(w)
 		return
 	}
+	if f, ok := a.api.FindFunction(info.Name); ok && f.RefusesCallbacks() {
+		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
+			"The callback was not recorded, because its project is stopping and EDGE_DRAIN has passed. The call is "+
+				"retried after the next start."))
+		return
+	}
 	status := info.Params[1]
 	isSuccess := strings.EqualFold(status, "success")
 	if !isSuccess && !strings.EqualFold(status, "error") {
@@ -356,12 +362,17 @@ func (a Routes) serveCallStatus(w http.ResponseWriter, r *http.Request, info *ht
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), wait+httpapi.QueueTimeout)
 	defer cancel()
-	response, err := a.Queue.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
+	var call *wire.Call
+	a.api.LongPoll(wait, func(wait time.Duration) (isOver bool) {
+		var response *wire.GetCallResponse
+		response, err = a.Queue.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
+		call = response.GetCall()
+		return call == nil || call.GetFinishedUnixMs() != 0 || a.waitsForNextStart(call)
+	})
 	if err != nil {
 		a.writeReadErrorOrAbort(w, r, id, err)
 		return
 	}
-	call := response.GetCall()
 	if call == nil {
 		httpapi.Refuse(w, validate.NotFound())
 		return
@@ -371,6 +382,16 @@ func (a Routes) serveCallStatus(w http.ResponseWriter, r *http.Request, info *ht
 		status.NotePause(a.api.IsPaused(call.GetFunction()))
 		httpapi.WriteJSON(w, status)
 	}
+}
+
+// waitsForNextStart reports whether a call cannot finish before its stopping project has started again.
+func (a Routes) waitsForNextStart(call *wire.Call) bool {
+	f, ok := a.api.FindFunction(call.GetFunction())
+	if !ok || !f.IsStopping() {
+		return false
+	}
+	isUnderWay := call.GetState() == wire.CallState_CALL_STATE_RUNNING || call.GetState() == wire.CallState_CALL_STATE_AWAITING
+	return !isUnderWay || f.RefusesCallbacks()
 }
 
 // checkCallAccess reports whether the caller may perform an action on an async call. If not, it responds as

@@ -251,12 +251,19 @@ func (j Routes) serveRunStatus(
 	ctx, cancel := context.WithTimeout(r.Context(), wait+httpapi.QueueTimeout)
 	defer cancel()
 	kind, neighbor := info.Caller.JobCaller(info.Action(r.Method))
-	response, err := j.Queue.GetJobRun(ctx, &wire.GetJobRunRequest{
-		Id:         id[:],
-		Job:        jobName,
-		CallerKind: kind,
-		Neighbor:   neighbor,
-		WaitMs:     uint64(wait.Milliseconds()),
+	var run *wire.JobRun
+	var err error
+	j.api.LongPoll(wait, func(wait time.Duration) (isOver bool) {
+		var response *wire.GetJobRunResponse
+		response, err = j.Queue.GetJobRun(ctx, &wire.GetJobRunRequest{
+			Id:         id[:],
+			Job:        jobName,
+			CallerKind: kind,
+			Neighbor:   neighbor,
+			WaitMs:     uint64(wait.Milliseconds()),
+		})
+		run = response.GetRun()
+		return run == nil || run.GetEndedUnixMs() != 0 || j.api.Functions.IsStackStopping()
 	})
 	if err != nil {
 		if r.Context().Err() != nil {
@@ -265,7 +272,6 @@ func (j Routes) serveRunStatus(
 		j.writeQueueError(w, httpapi.QueueProblems{}, err)
 		return
 	}
-	run := response.GetRun()
 	if run == nil && j.becomesInternal(r, info, kind) {
 		j.serveRunStatus(w, r, info, jobName, id)
 		return
