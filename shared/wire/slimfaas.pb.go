@@ -449,6 +449,9 @@ const (
 	NoteKind_NOTE_KIND_RUN_NOT_CREATED   NoteKind = 6 // the detail is why the orchestrator has not accepted a job's oldest such run
 	NoteKind_NOTE_KIND_STOPPED_BY_USER   NoteKind = 20
 	NoteKind_NOTE_KIND_KILLED_AT_STOPS   NoteKind = 21 // the detail is the name of the container
+	// All followers of the namespace are at zero, and none is asleep. The detail is one that a Service selects, as
+	// kubectl names it.
+	NoteKind_NOTE_KIND_FOLLOWERS_STOPPED NoteKind = 60
 )
 
 // Enum value maps for NoteKind.
@@ -463,6 +466,7 @@ var (
 		6:  "NOTE_KIND_RUN_NOT_CREATED",
 		20: "NOTE_KIND_STOPPED_BY_USER",
 		21: "NOTE_KIND_KILLED_AT_STOPS",
+		60: "NOTE_KIND_FOLLOWERS_STOPPED",
 	}
 	NoteKind_value = map[string]int32{
 		"NOTE_KIND_UNSPECIFIED":        0,
@@ -474,6 +478,7 @@ var (
 		"NOTE_KIND_RUN_NOT_CREATED":    6,
 		"NOTE_KIND_STOPPED_BY_USER":    20,
 		"NOTE_KIND_KILLED_AT_STOPS":    21,
+		"NOTE_KIND_FOLLOWERS_STOPPED":  60,
 	}
 )
 
@@ -502,6 +507,55 @@ func (x NoteKind) Number() protoreflect.EnumNumber {
 // Deprecated: Use NoteKind.Descriptor instead.
 func (NoteKind) EnumDescriptor() ([]byte, []int) {
 	return file_slimfaas_proto_rawDescGZIP(), []int{7}
+}
+
+type WarningKind int32
+
+const (
+	WarningKind_WARNING_KIND_UNSPECIFIED      WarningKind = 0 // an annotation is not applied
+	WarningKind_WARNING_KIND_FOLLOWER_RESET   WarningKind = 1 // something keeps undoing the sleep of a follower
+	WarningKind_WARNING_KIND_FOLLOWER_UNREADY WarningKind = 2 // only a changed follower without a ready pod delays the sleep
+)
+
+// Enum value maps for WarningKind.
+var (
+	WarningKind_name = map[int32]string{
+		0: "WARNING_KIND_UNSPECIFIED",
+		1: "WARNING_KIND_FOLLOWER_RESET",
+		2: "WARNING_KIND_FOLLOWER_UNREADY",
+	}
+	WarningKind_value = map[string]int32{
+		"WARNING_KIND_UNSPECIFIED":      0,
+		"WARNING_KIND_FOLLOWER_RESET":   1,
+		"WARNING_KIND_FOLLOWER_UNREADY": 2,
+	}
+)
+
+func (x WarningKind) Enum() *WarningKind {
+	p := new(WarningKind)
+	*p = x
+	return p
+}
+
+func (x WarningKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WarningKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_slimfaas_proto_enumTypes[8].Descriptor()
+}
+
+func (WarningKind) Type() protoreflect.EnumType {
+	return &file_slimfaas_proto_enumTypes[8]
+}
+
+func (x WarningKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WarningKind.Descriptor instead.
+func (WarningKind) EnumDescriptor() ([]byte, []int) {
+	return file_slimfaas_proto_rawDescGZIP(), []int{8}
 }
 
 // NestedCalls says whose calls a replica takes while other new calls are held back. A request in progress may need
@@ -539,11 +593,11 @@ func (x NestedCalls) String() string {
 }
 
 func (NestedCalls) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[8].Descriptor()
+	return file_slimfaas_proto_enumTypes[9].Descriptor()
 }
 
 func (NestedCalls) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[8]
+	return &file_slimfaas_proto_enumTypes[9]
 }
 
 func (x NestedCalls) Number() protoreflect.EnumNumber {
@@ -552,7 +606,7 @@ func (x NestedCalls) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NestedCalls.Descriptor instead.
 func (NestedCalls) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{8}
+	return file_slimfaas_proto_rawDescGZIP(), []int{9}
 }
 
 // KeepAwake is the effect of `slimfaas wake-all` on one function.
@@ -589,11 +643,11 @@ func (x KeepAwake) String() string {
 }
 
 func (KeepAwake) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[9].Descriptor()
+	return file_slimfaas_proto_enumTypes[10].Descriptor()
 }
 
 func (KeepAwake) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[9]
+	return &file_slimfaas_proto_enumTypes[10]
 }
 
 func (x KeepAwake) Number() protoreflect.EnumNumber {
@@ -602,7 +656,7 @@ func (x KeepAwake) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeepAwake.Descriptor instead.
 func (KeepAwake) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{9}
+	return file_slimfaas_proto_rawDescGZIP(), []int{10}
 }
 
 type ReplicaState int32
@@ -647,11 +701,11 @@ func (x ReplicaState) String() string {
 }
 
 func (ReplicaState) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[10].Descriptor()
+	return file_slimfaas_proto_enumTypes[11].Descriptor()
 }
 
 func (ReplicaState) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[10]
+	return &file_slimfaas_proto_enumTypes[11]
 }
 
 func (x ReplicaState) Number() protoreflect.EnumNumber {
@@ -660,7 +714,7 @@ func (x ReplicaState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReplicaState.Descriptor instead.
 func (ReplicaState) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{10}
+	return file_slimfaas_proto_rawDescGZIP(), []int{11}
 }
 
 // Closure says which connections to a replica the edges must close.
@@ -703,11 +757,11 @@ func (x Closure) String() string {
 }
 
 func (Closure) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[11].Descriptor()
+	return file_slimfaas_proto_enumTypes[12].Descriptor()
 }
 
 func (Closure) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[11]
+	return &file_slimfaas_proto_enumTypes[12]
 }
 
 func (x Closure) Number() protoreflect.EnumNumber {
@@ -716,7 +770,7 @@ func (x Closure) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Closure.Descriptor instead.
 func (Closure) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{11}
+	return file_slimfaas_proto_rawDescGZIP(), []int{12}
 }
 
 type ProbeKind int32
@@ -755,11 +809,11 @@ func (x ProbeKind) String() string {
 }
 
 func (ProbeKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[12].Descriptor()
+	return file_slimfaas_proto_enumTypes[13].Descriptor()
 }
 
 func (ProbeKind) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[12]
+	return &file_slimfaas_proto_enumTypes[13]
 }
 
 func (x ProbeKind) Number() protoreflect.EnumNumber {
@@ -768,7 +822,7 @@ func (x ProbeKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ProbeKind.Descriptor instead.
 func (ProbeKind) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{12}
+	return file_slimfaas_proto_rawDescGZIP(), []int{13}
 }
 
 type ScheduleCause int32
@@ -813,11 +867,11 @@ func (x ScheduleCause) String() string {
 }
 
 func (ScheduleCause) Descriptor() protoreflect.EnumDescriptor {
-	return file_slimfaas_proto_enumTypes[13].Descriptor()
+	return file_slimfaas_proto_enumTypes[14].Descriptor()
 }
 
 func (ScheduleCause) Type() protoreflect.EnumType {
-	return &file_slimfaas_proto_enumTypes[13]
+	return &file_slimfaas_proto_enumTypes[14]
 }
 
 func (x ScheduleCause) Number() protoreflect.EnumNumber {
@@ -826,7 +880,7 @@ func (x ScheduleCause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ScheduleCause.Descriptor instead.
 func (ScheduleCause) EnumDescriptor() ([]byte, []int) {
-	return file_slimfaas_proto_rawDescGZIP(), []int{13}
+	return file_slimfaas_proto_rawDescGZIP(), []int{14}
 }
 
 // NotLeader is the error detail that a follower returns. leader_api is empty if it knows of no leader.
@@ -5326,13 +5380,14 @@ func (x *HangingSubscriber) GetRefusesEvents() bool {
 	return false
 }
 
-// StatusNote is a fact about a function or job that `slimfaas doctor` mentions without failing.
+// StatusNote is a fact about a function, job or namespace that `slimfaas doctor` mentions without failing.
 type StatusNote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          NoteKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=slimfaas.v1.NoteKind" json:"kind,omitempty"`
 	Function      string                 `protobuf:"bytes,2,opt,name=function,proto3" json:"function,omitempty"`
 	Job           string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
 	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	Namespace     string                 `protobuf:"bytes,60,opt,name=namespace,proto3" json:"namespace,omitempty"` // a Kubernetes namespace
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5391,6 +5446,13 @@ func (x *StatusNote) GetJob() string {
 func (x *StatusNote) GetDetail() string {
 	if x != nil {
 		return x.Detail
+	}
+	return ""
+}
+
+func (x *StatusNote) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
 	}
 	return ""
 }
@@ -5929,6 +5991,7 @@ type ConfigWarning struct {
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	Namespace     string                 `protobuf:"bytes,60,opt,name=namespace,proto3" json:"namespace,omitempty"` // set instead of those if the warning is about a Kubernetes Namespace
+	Kind          WarningKind            `protobuf:"varint,61,opt,name=kind,proto3,enum=slimfaas.v1.WarningKind" json:"kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5989,6 +6052,13 @@ func (x *ConfigWarning) GetNamespace() string {
 		return x.Namespace
 	}
 	return ""
+}
+
+func (x *ConfigWarning) GetKind() WarningKind {
+	if x != nil {
+		return x.Kind
+	}
+	return WarningKind_WARNING_KIND_UNSPECIFIED
 }
 
 // MissingPermission is a permission that Kubernetes denied the scaler when it last needed it.
@@ -12338,13 +12408,14 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\n" +
 	"deliveries\x18\x02 \x01(\rR\n" +
 	"deliveries\x12%\n" +
-	"\x0erefuses_events\x18\x03 \x01(\bR\rrefusesEvents\"}\n" +
+	"\x0erefuses_events\x18\x03 \x01(\bR\rrefusesEvents\"\x9b\x01\n" +
 	"\n" +
 	"StatusNote\x12)\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x15.slimfaas.v1.NoteKindR\x04kind\x12\x1a\n" +
 	"\bfunction\x18\x02 \x01(\tR\bfunction\x12\x10\n" +
 	"\x03job\x18\x03 \x01(\tR\x03job\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"}\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x1c\n" +
+	"\tnamespace\x18< \x01(\tR\tnamespace\"}\n" +
 	"\x11CertificateStatus\x12\x10\n" +
 	"\x03use\x18\x01 \x01(\tR\x03use\x12+\n" +
 	"\x12not_before_unix_ms\x18\x02 \x01(\x03R\x0fnotBeforeUnixMs\x12)\n" +
@@ -12391,12 +12462,13 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x06client\x18\x04 \x01(\tR\x06client\"b\n" +
 	"\x0eConfigWarnings\x126\n" +
 	"\bwarnings\x18\x01 \x03(\v2\x1a.slimfaas.v1.ConfigWarningR\bwarnings\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\rR\aomitted\"o\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"\x9d\x01\n" +
 	"\rConfigWarning\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x1c\n" +
-	"\tnamespace\x18< \x01(\tR\tnamespace\"y\n" +
+	"\tnamespace\x18< \x01(\tR\tnamespace\x12,\n" +
+	"\x04kind\x18= \x01(\x0e2\x18.slimfaas.v1.WarningKindR\x04kind\"y\n" +
 	"\x11MissingPermission\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x16\n" +
@@ -12984,7 +13056,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*\x97\x02\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*\xb8\x02\n" +
 	"\bNoteKind\x12\x19\n" +
 	"\x15NOTE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cNOTE_KIND_UNKNOWN_DEPENDENCY\x10\x01\x12\x18\n" +
@@ -12994,7 +13066,12 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x15NOTE_KIND_CANNOT_WAKE\x10\x05\x12\x1d\n" +
 	"\x19NOTE_KIND_RUN_NOT_CREATED\x10\x06\x12\x1d\n" +
 	"\x19NOTE_KIND_STOPPED_BY_USER\x10\x14\x12\x1d\n" +
-	"\x19NOTE_KIND_KILLED_AT_STOPS\x10\x15*f\n" +
+	"\x19NOTE_KIND_KILLED_AT_STOPS\x10\x15\x12\x1f\n" +
+	"\x1bNOTE_KIND_FOLLOWERS_STOPPED\x10<*o\n" +
+	"\vWarningKind\x12\x1c\n" +
+	"\x18WARNING_KIND_UNSPECIFIED\x10\x00\x12\x1f\n" +
+	"\x1bWARNING_KIND_FOLLOWER_RESET\x10\x01\x12!\n" +
+	"\x1dWARNING_KIND_FOLLOWER_UNREADY\x10\x02*f\n" +
 	"\vNestedCalls\x12\x1c\n" +
 	"\x18NESTED_CALLS_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aNESTED_CALLS_FROM_DRAINING\x10\x01\x12\x19\n" +
@@ -13063,7 +13140,7 @@ func file_slimfaas_proto_rawDescGZIP() []byte {
 	return file_slimfaas_proto_rawDescData
 }
 
-var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
+var file_slimfaas_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
 var file_slimfaas_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
 var file_slimfaas_proto_goTypes = []any{
 	(Code)(0),                    // 0: slimfaas.v1.Code
@@ -13074,354 +13151,356 @@ var file_slimfaas_proto_goTypes = []any{
 	(TryOutcome)(0),              // 5: slimfaas.v1.TryOutcome
 	(CallState)(0),               // 6: slimfaas.v1.CallState
 	(NoteKind)(0),                // 7: slimfaas.v1.NoteKind
-	(NestedCalls)(0),             // 8: slimfaas.v1.NestedCalls
-	(KeepAwake)(0),               // 9: slimfaas.v1.KeepAwake
-	(ReplicaState)(0),            // 10: slimfaas.v1.ReplicaState
-	(Closure)(0),                 // 11: slimfaas.v1.Closure
-	(ProbeKind)(0),               // 12: slimfaas.v1.ProbeKind
-	(ScheduleCause)(0),           // 13: slimfaas.v1.ScheduleCause
-	(*NotLeader)(nil),            // 14: slimfaas.v1.NotLeader
-	(*SubmitRequest)(nil),        // 15: slimfaas.v1.SubmitRequest
-	(*SubmitResponse)(nil),       // 16: slimfaas.v1.SubmitResponse
-	(*Op)(nil),                   // 17: slimfaas.v1.Op
-	(*OrderedAccept)(nil),        // 18: slimfaas.v1.OrderedAccept
-	(*OpResult)(nil),             // 19: slimfaas.v1.OpResult
-	(*Accept)(nil),               // 20: slimfaas.v1.Accept
-	(*PutPart)(nil),              // 21: slimfaas.v1.PutPart
-	(*DropUpload)(nil),           // 22: slimfaas.v1.DropUpload
-	(*AcceptFrame)(nil),          // 23: slimfaas.v1.AcceptFrame
-	(*Callback)(nil),             // 24: slimfaas.v1.Callback
-	(*Cancel)(nil),               // 25: slimfaas.v1.Cancel
-	(*OpenSession)(nil),          // 26: slimfaas.v1.OpenSession
-	(*CloseSession)(nil),         // 27: slimfaas.v1.CloseSession
-	(*AcquireLock)(nil),          // 28: slimfaas.v1.AcquireLock
-	(*ReleaseLock)(nil),          // 29: slimfaas.v1.ReleaseLock
-	(*RecordActivity)(nil),       // 30: slimfaas.v1.RecordActivity
-	(*Activity)(nil),             // 31: slimfaas.v1.Activity
-	(*SetScale)(nil),             // 32: slimfaas.v1.SetScale
-	(*HeartbeatRequest)(nil),     // 33: slimfaas.v1.HeartbeatRequest
-	(*HeartbeatResponse)(nil),    // 34: slimfaas.v1.HeartbeatResponse
-	(*DeliverUp)(nil),            // 35: slimfaas.v1.DeliverUp
-	(*DeliverDown)(nil),          // 36: slimfaas.v1.DeliverDown
-	(*Hello)(nil),                // 37: slimfaas.v1.Hello
-	(*Capacity)(nil),             // 38: slimfaas.v1.Capacity
-	(*Held)(nil),                 // 39: slimfaas.v1.Held
-	(*HeldHeartbeat)(nil),        // 40: slimfaas.v1.HeldHeartbeat
-	(*Welcome)(nil),              // 41: slimfaas.v1.Welcome
-	(*Grant)(nil),                // 42: slimfaas.v1.Grant
-	(*ReadPayloadRequest)(nil),   // 43: slimfaas.v1.ReadPayloadRequest
-	(*ReadPayloadResponse)(nil),  // 44: slimfaas.v1.ReadPayloadResponse
-	(*GrantFrame)(nil),           // 45: slimfaas.v1.GrantFrame
-	(*Withdraw)(nil),             // 46: slimfaas.v1.Withdraw
-	(*TryResult)(nil),            // 47: slimfaas.v1.TryResult
-	(*ResultAck)(nil),            // 48: slimfaas.v1.ResultAck
-	(*ListHeld)(nil),             // 49: slimfaas.v1.ListHeld
-	(*SlotReport)(nil),           // 50: slimfaas.v1.SlotReport
-	(*FunctionSlots)(nil),        // 51: slimfaas.v1.FunctionSlots
-	(*Slots)(nil),                // 52: slimfaas.v1.Slots
-	(*SlotOrder)(nil),            // 53: slimfaas.v1.SlotOrder
-	(*SlotShare)(nil),            // 54: slimfaas.v1.SlotShare
-	(*GetCallRequest)(nil),       // 55: slimfaas.v1.GetCallRequest
-	(*GetCallResponse)(nil),      // 56: slimfaas.v1.GetCallResponse
-	(*GetResultRequest)(nil),     // 57: slimfaas.v1.GetResultRequest
-	(*GetResultResponse)(nil),    // 58: slimfaas.v1.GetResultResponse
-	(*Call)(nil),                 // 59: slimfaas.v1.Call
-	(*CoordinationRequest)(nil),  // 60: slimfaas.v1.CoordinationRequest
-	(*NameUsage)(nil),            // 61: slimfaas.v1.NameUsage
-	(*CoordinationState)(nil),    // 62: slimfaas.v1.CoordinationState
-	(*Session)(nil),              // 63: slimfaas.v1.Session
-	(*Lock)(nil),                 // 64: slimfaas.v1.Lock
-	(*LastActivity)(nil),         // 65: slimfaas.v1.LastActivity
-	(*Override)(nil),             // 66: slimfaas.v1.Override
-	(*DemandRequest)(nil),        // 67: slimfaas.v1.DemandRequest
-	(*ClusterRequest)(nil),       // 68: slimfaas.v1.ClusterRequest
-	(*ClusterResponse)(nil),      // 69: slimfaas.v1.ClusterResponse
-	(*ProcessStatus)(nil),        // 70: slimfaas.v1.ProcessStatus
-	(*HangingSubscriber)(nil),    // 71: slimfaas.v1.HangingSubscriber
-	(*StatusNote)(nil),           // 72: slimfaas.v1.StatusNote
-	(*CertificateStatus)(nil),    // 73: slimfaas.v1.CertificateStatus
-	(*DiskStatus)(nil),           // 74: slimfaas.v1.DiskStatus
-	(*AccessSettings)(nil),       // 75: slimfaas.v1.AccessSettings
-	(*Refusal)(nil),              // 76: slimfaas.v1.Refusal
-	(*ProxyName)(nil),            // 77: slimfaas.v1.ProxyName
-	(*AmbiguousName)(nil),        // 78: slimfaas.v1.AmbiguousName
-	(*ConfigWarnings)(nil),       // 79: slimfaas.v1.ConfigWarnings
-	(*ConfigWarning)(nil),        // 80: slimfaas.v1.ConfigWarning
-	(*MissingPermission)(nil),    // 81: slimfaas.v1.MissingPermission
-	(*Member)(nil),               // 82: slimfaas.v1.Member
-	(*NodeRequest)(nil),          // 83: slimfaas.v1.NodeRequest
-	(*NodeResponse)(nil),         // 84: slimfaas.v1.NodeResponse
-	(*DataFormat)(nil),           // 85: slimfaas.v1.DataFormat
-	(*AddMemberRequest)(nil),     // 86: slimfaas.v1.AddMemberRequest
-	(*PromoteMemberRequest)(nil), // 87: slimfaas.v1.PromoteMemberRequest
-	(*RemoveMemberRequest)(nil),  // 88: slimfaas.v1.RemoveMemberRequest
-	(*ChangeResponse)(nil),       // 89: slimfaas.v1.ChangeResponse
-	(*TransferRequest)(nil),      // 90: slimfaas.v1.TransferRequest
-	(*TransferResponse)(nil),     // 91: slimfaas.v1.TransferResponse
-	(*BackupRequest)(nil),        // 92: slimfaas.v1.BackupRequest
-	(*BackupResponse)(nil),       // 93: slimfaas.v1.BackupResponse
-	(*BackupHeader)(nil),         // 94: slimfaas.v1.BackupHeader
-	(*BackupEnd)(nil),            // 95: slimfaas.v1.BackupEnd
-	(*Version)(nil),              // 96: slimfaas.v1.Version
-	(*FunctionRecord)(nil),       // 97: slimfaas.v1.FunctionRecord
-	(*UnassignedAddresses)(nil),  // 98: slimfaas.v1.UnassignedAddresses
-	(*NamespaceRules)(nil),       // 99: slimfaas.v1.NamespaceRules
-	(*FailedStart)(nil),          // 100: slimfaas.v1.FailedStart
-	(*OperatorStop)(nil),         // 101: slimfaas.v1.OperatorStop
-	(*PortGrant)(nil),            // 102: slimfaas.v1.PortGrant
-	(*Follower)(nil),             // 103: slimfaas.v1.Follower
-	(*RoutedService)(nil),        // 104: slimfaas.v1.RoutedService
-	(*Replica)(nil),              // 105: slimfaas.v1.Replica
-	(*Identity)(nil),             // 106: slimfaas.v1.Identity
-	(*OwnAddress)(nil),           // 107: slimfaas.v1.OwnAddress
-	(*WorkerPlace)(nil),          // 108: slimfaas.v1.WorkerPlace
-	(*Probe)(nil),                // 109: slimfaas.v1.Probe
-	(*TableDigest)(nil),          // 110: slimfaas.v1.TableDigest
-	(*HelperFailure)(nil),        // 111: slimfaas.v1.HelperFailure
-	(*PullRequest)(nil),          // 112: slimfaas.v1.PullRequest
-	(*PullResponse)(nil),         // 113: slimfaas.v1.PullResponse
-	(*Wake)(nil),                 // 114: slimfaas.v1.Wake
-	(*ReplicaHint)(nil),          // 115: slimfaas.v1.ReplicaHint
-	(*RecordAnnouncement)(nil),   // 116: slimfaas.v1.RecordAnnouncement
-	(*LoadReport)(nil),           // 117: slimfaas.v1.LoadReport
-	(*Listeners)(nil),            // 118: slimfaas.v1.Listeners
-	(*PortError)(nil),            // 119: slimfaas.v1.PortError
-	(*FunctionLoad)(nil),         // 120: slimfaas.v1.FunctionLoad
-	(*Outcomes)(nil),             // 121: slimfaas.v1.Outcomes
-	(*BusyReplica)(nil),          // 122: slimfaas.v1.BusyReplica
-	(*LoadAsk)(nil),              // 123: slimfaas.v1.LoadAsk
-	(*Attempt)(nil),              // 124: slimfaas.v1.Attempt
-	(*AttemptsAsk)(nil),          // 125: slimfaas.v1.AttemptsAsk
-	(*Attempts)(nil),             // 126: slimfaas.v1.Attempts
-	(*Client)(nil),               // 127: slimfaas.v1.Client
-	(*WorkCount)(nil),            // 128: slimfaas.v1.WorkCount
-	(*DrainReport)(nil),          // 129: slimfaas.v1.DrainReport
-	(*DemandReport)(nil),         // 130: slimfaas.v1.DemandReport
-	(*NameInNamespaces)(nil),     // 131: slimfaas.v1.NameInNamespaces
-	(*LimitReport)(nil),          // 132: slimfaas.v1.LimitReport
-	(*ScheduleReport)(nil),       // 133: slimfaas.v1.ScheduleReport
-	(*ScheduleFailure)(nil),      // 134: slimfaas.v1.ScheduleFailure
-	(*UnreadStream)(nil),         // 135: slimfaas.v1.UnreadStream
-	(*StreamProblem)(nil),        // 136: slimfaas.v1.StreamProblem
-	(*LateSchedule)(nil),         // 137: slimfaas.v1.LateSchedule
-	(*FunctionDemand)(nil),       // 138: slimfaas.v1.FunctionDemand
-	(*BlockedKey)(nil),           // 139: slimfaas.v1.BlockedKey
-	(*Stall)(nil),                // 140: slimfaas.v1.Stall
-	(*CoordinationChanged)(nil),  // 141: slimfaas.v1.CoordinationChanged
-	(*TableAsk)(nil),             // 142: slimfaas.v1.TableAsk
-	(*ExplainRequest)(nil),       // 143: slimfaas.v1.ExplainRequest
-	(*MetricsQuery)(nil),         // 144: slimfaas.v1.MetricsQuery
-	(*ExplainResponse)(nil),      // 145: slimfaas.v1.ExplainResponse
-	(*EdgeHello)(nil),            // 146: slimfaas.v1.EdgeHello
-	(*EventShare)(nil),           // 147: slimfaas.v1.EventShare
-	(*EventTarget)(nil),          // 148: slimfaas.v1.EventTarget
-	(*EventShareReply)(nil),      // 149: slimfaas.v1.EventShareReply
-	(*EventResult)(nil),          // 150: slimfaas.v1.EventResult
-	nil,                          // 151: slimfaas.v1.CoordinationState.UsageEntry
-	nil,                          // 152: slimfaas.v1.ProcessStatus.StateHashesEntry
-	nil,                          // 153: slimfaas.v1.Probe.HeadersEntry
-	(*DataRequest)(nil),          // 154: slimfaas.v1.DataRequest
-	(*PublishMessage)(nil),       // 155: slimfaas.v1.PublishMessage
-	(*DataResponse)(nil),         // 156: slimfaas.v1.DataResponse
-	(*FullDataStore)(nil),        // 157: slimfaas.v1.FullDataStore
-	(*StoredRequest)(nil),        // 158: slimfaas.v1.StoredRequest
-	(*ReadFileRequest)(nil),      // 159: slimfaas.v1.ReadFileRequest
+	(WarningKind)(0),             // 8: slimfaas.v1.WarningKind
+	(NestedCalls)(0),             // 9: slimfaas.v1.NestedCalls
+	(KeepAwake)(0),               // 10: slimfaas.v1.KeepAwake
+	(ReplicaState)(0),            // 11: slimfaas.v1.ReplicaState
+	(Closure)(0),                 // 12: slimfaas.v1.Closure
+	(ProbeKind)(0),               // 13: slimfaas.v1.ProbeKind
+	(ScheduleCause)(0),           // 14: slimfaas.v1.ScheduleCause
+	(*NotLeader)(nil),            // 15: slimfaas.v1.NotLeader
+	(*SubmitRequest)(nil),        // 16: slimfaas.v1.SubmitRequest
+	(*SubmitResponse)(nil),       // 17: slimfaas.v1.SubmitResponse
+	(*Op)(nil),                   // 18: slimfaas.v1.Op
+	(*OrderedAccept)(nil),        // 19: slimfaas.v1.OrderedAccept
+	(*OpResult)(nil),             // 20: slimfaas.v1.OpResult
+	(*Accept)(nil),               // 21: slimfaas.v1.Accept
+	(*PutPart)(nil),              // 22: slimfaas.v1.PutPart
+	(*DropUpload)(nil),           // 23: slimfaas.v1.DropUpload
+	(*AcceptFrame)(nil),          // 24: slimfaas.v1.AcceptFrame
+	(*Callback)(nil),             // 25: slimfaas.v1.Callback
+	(*Cancel)(nil),               // 26: slimfaas.v1.Cancel
+	(*OpenSession)(nil),          // 27: slimfaas.v1.OpenSession
+	(*CloseSession)(nil),         // 28: slimfaas.v1.CloseSession
+	(*AcquireLock)(nil),          // 29: slimfaas.v1.AcquireLock
+	(*ReleaseLock)(nil),          // 30: slimfaas.v1.ReleaseLock
+	(*RecordActivity)(nil),       // 31: slimfaas.v1.RecordActivity
+	(*Activity)(nil),             // 32: slimfaas.v1.Activity
+	(*SetScale)(nil),             // 33: slimfaas.v1.SetScale
+	(*HeartbeatRequest)(nil),     // 34: slimfaas.v1.HeartbeatRequest
+	(*HeartbeatResponse)(nil),    // 35: slimfaas.v1.HeartbeatResponse
+	(*DeliverUp)(nil),            // 36: slimfaas.v1.DeliverUp
+	(*DeliverDown)(nil),          // 37: slimfaas.v1.DeliverDown
+	(*Hello)(nil),                // 38: slimfaas.v1.Hello
+	(*Capacity)(nil),             // 39: slimfaas.v1.Capacity
+	(*Held)(nil),                 // 40: slimfaas.v1.Held
+	(*HeldHeartbeat)(nil),        // 41: slimfaas.v1.HeldHeartbeat
+	(*Welcome)(nil),              // 42: slimfaas.v1.Welcome
+	(*Grant)(nil),                // 43: slimfaas.v1.Grant
+	(*ReadPayloadRequest)(nil),   // 44: slimfaas.v1.ReadPayloadRequest
+	(*ReadPayloadResponse)(nil),  // 45: slimfaas.v1.ReadPayloadResponse
+	(*GrantFrame)(nil),           // 46: slimfaas.v1.GrantFrame
+	(*Withdraw)(nil),             // 47: slimfaas.v1.Withdraw
+	(*TryResult)(nil),            // 48: slimfaas.v1.TryResult
+	(*ResultAck)(nil),            // 49: slimfaas.v1.ResultAck
+	(*ListHeld)(nil),             // 50: slimfaas.v1.ListHeld
+	(*SlotReport)(nil),           // 51: slimfaas.v1.SlotReport
+	(*FunctionSlots)(nil),        // 52: slimfaas.v1.FunctionSlots
+	(*Slots)(nil),                // 53: slimfaas.v1.Slots
+	(*SlotOrder)(nil),            // 54: slimfaas.v1.SlotOrder
+	(*SlotShare)(nil),            // 55: slimfaas.v1.SlotShare
+	(*GetCallRequest)(nil),       // 56: slimfaas.v1.GetCallRequest
+	(*GetCallResponse)(nil),      // 57: slimfaas.v1.GetCallResponse
+	(*GetResultRequest)(nil),     // 58: slimfaas.v1.GetResultRequest
+	(*GetResultResponse)(nil),    // 59: slimfaas.v1.GetResultResponse
+	(*Call)(nil),                 // 60: slimfaas.v1.Call
+	(*CoordinationRequest)(nil),  // 61: slimfaas.v1.CoordinationRequest
+	(*NameUsage)(nil),            // 62: slimfaas.v1.NameUsage
+	(*CoordinationState)(nil),    // 63: slimfaas.v1.CoordinationState
+	(*Session)(nil),              // 64: slimfaas.v1.Session
+	(*Lock)(nil),                 // 65: slimfaas.v1.Lock
+	(*LastActivity)(nil),         // 66: slimfaas.v1.LastActivity
+	(*Override)(nil),             // 67: slimfaas.v1.Override
+	(*DemandRequest)(nil),        // 68: slimfaas.v1.DemandRequest
+	(*ClusterRequest)(nil),       // 69: slimfaas.v1.ClusterRequest
+	(*ClusterResponse)(nil),      // 70: slimfaas.v1.ClusterResponse
+	(*ProcessStatus)(nil),        // 71: slimfaas.v1.ProcessStatus
+	(*HangingSubscriber)(nil),    // 72: slimfaas.v1.HangingSubscriber
+	(*StatusNote)(nil),           // 73: slimfaas.v1.StatusNote
+	(*CertificateStatus)(nil),    // 74: slimfaas.v1.CertificateStatus
+	(*DiskStatus)(nil),           // 75: slimfaas.v1.DiskStatus
+	(*AccessSettings)(nil),       // 76: slimfaas.v1.AccessSettings
+	(*Refusal)(nil),              // 77: slimfaas.v1.Refusal
+	(*ProxyName)(nil),            // 78: slimfaas.v1.ProxyName
+	(*AmbiguousName)(nil),        // 79: slimfaas.v1.AmbiguousName
+	(*ConfigWarnings)(nil),       // 80: slimfaas.v1.ConfigWarnings
+	(*ConfigWarning)(nil),        // 81: slimfaas.v1.ConfigWarning
+	(*MissingPermission)(nil),    // 82: slimfaas.v1.MissingPermission
+	(*Member)(nil),               // 83: slimfaas.v1.Member
+	(*NodeRequest)(nil),          // 84: slimfaas.v1.NodeRequest
+	(*NodeResponse)(nil),         // 85: slimfaas.v1.NodeResponse
+	(*DataFormat)(nil),           // 86: slimfaas.v1.DataFormat
+	(*AddMemberRequest)(nil),     // 87: slimfaas.v1.AddMemberRequest
+	(*PromoteMemberRequest)(nil), // 88: slimfaas.v1.PromoteMemberRequest
+	(*RemoveMemberRequest)(nil),  // 89: slimfaas.v1.RemoveMemberRequest
+	(*ChangeResponse)(nil),       // 90: slimfaas.v1.ChangeResponse
+	(*TransferRequest)(nil),      // 91: slimfaas.v1.TransferRequest
+	(*TransferResponse)(nil),     // 92: slimfaas.v1.TransferResponse
+	(*BackupRequest)(nil),        // 93: slimfaas.v1.BackupRequest
+	(*BackupResponse)(nil),       // 94: slimfaas.v1.BackupResponse
+	(*BackupHeader)(nil),         // 95: slimfaas.v1.BackupHeader
+	(*BackupEnd)(nil),            // 96: slimfaas.v1.BackupEnd
+	(*Version)(nil),              // 97: slimfaas.v1.Version
+	(*FunctionRecord)(nil),       // 98: slimfaas.v1.FunctionRecord
+	(*UnassignedAddresses)(nil),  // 99: slimfaas.v1.UnassignedAddresses
+	(*NamespaceRules)(nil),       // 100: slimfaas.v1.NamespaceRules
+	(*FailedStart)(nil),          // 101: slimfaas.v1.FailedStart
+	(*OperatorStop)(nil),         // 102: slimfaas.v1.OperatorStop
+	(*PortGrant)(nil),            // 103: slimfaas.v1.PortGrant
+	(*Follower)(nil),             // 104: slimfaas.v1.Follower
+	(*RoutedService)(nil),        // 105: slimfaas.v1.RoutedService
+	(*Replica)(nil),              // 106: slimfaas.v1.Replica
+	(*Identity)(nil),             // 107: slimfaas.v1.Identity
+	(*OwnAddress)(nil),           // 108: slimfaas.v1.OwnAddress
+	(*WorkerPlace)(nil),          // 109: slimfaas.v1.WorkerPlace
+	(*Probe)(nil),                // 110: slimfaas.v1.Probe
+	(*TableDigest)(nil),          // 111: slimfaas.v1.TableDigest
+	(*HelperFailure)(nil),        // 112: slimfaas.v1.HelperFailure
+	(*PullRequest)(nil),          // 113: slimfaas.v1.PullRequest
+	(*PullResponse)(nil),         // 114: slimfaas.v1.PullResponse
+	(*Wake)(nil),                 // 115: slimfaas.v1.Wake
+	(*ReplicaHint)(nil),          // 116: slimfaas.v1.ReplicaHint
+	(*RecordAnnouncement)(nil),   // 117: slimfaas.v1.RecordAnnouncement
+	(*LoadReport)(nil),           // 118: slimfaas.v1.LoadReport
+	(*Listeners)(nil),            // 119: slimfaas.v1.Listeners
+	(*PortError)(nil),            // 120: slimfaas.v1.PortError
+	(*FunctionLoad)(nil),         // 121: slimfaas.v1.FunctionLoad
+	(*Outcomes)(nil),             // 122: slimfaas.v1.Outcomes
+	(*BusyReplica)(nil),          // 123: slimfaas.v1.BusyReplica
+	(*LoadAsk)(nil),              // 124: slimfaas.v1.LoadAsk
+	(*Attempt)(nil),              // 125: slimfaas.v1.Attempt
+	(*AttemptsAsk)(nil),          // 126: slimfaas.v1.AttemptsAsk
+	(*Attempts)(nil),             // 127: slimfaas.v1.Attempts
+	(*Client)(nil),               // 128: slimfaas.v1.Client
+	(*WorkCount)(nil),            // 129: slimfaas.v1.WorkCount
+	(*DrainReport)(nil),          // 130: slimfaas.v1.DrainReport
+	(*DemandReport)(nil),         // 131: slimfaas.v1.DemandReport
+	(*NameInNamespaces)(nil),     // 132: slimfaas.v1.NameInNamespaces
+	(*LimitReport)(nil),          // 133: slimfaas.v1.LimitReport
+	(*ScheduleReport)(nil),       // 134: slimfaas.v1.ScheduleReport
+	(*ScheduleFailure)(nil),      // 135: slimfaas.v1.ScheduleFailure
+	(*UnreadStream)(nil),         // 136: slimfaas.v1.UnreadStream
+	(*StreamProblem)(nil),        // 137: slimfaas.v1.StreamProblem
+	(*LateSchedule)(nil),         // 138: slimfaas.v1.LateSchedule
+	(*FunctionDemand)(nil),       // 139: slimfaas.v1.FunctionDemand
+	(*BlockedKey)(nil),           // 140: slimfaas.v1.BlockedKey
+	(*Stall)(nil),                // 141: slimfaas.v1.Stall
+	(*CoordinationChanged)(nil),  // 142: slimfaas.v1.CoordinationChanged
+	(*TableAsk)(nil),             // 143: slimfaas.v1.TableAsk
+	(*ExplainRequest)(nil),       // 144: slimfaas.v1.ExplainRequest
+	(*MetricsQuery)(nil),         // 145: slimfaas.v1.MetricsQuery
+	(*ExplainResponse)(nil),      // 146: slimfaas.v1.ExplainResponse
+	(*EdgeHello)(nil),            // 147: slimfaas.v1.EdgeHello
+	(*EventShare)(nil),           // 148: slimfaas.v1.EventShare
+	(*EventTarget)(nil),          // 149: slimfaas.v1.EventTarget
+	(*EventShareReply)(nil),      // 150: slimfaas.v1.EventShareReply
+	(*EventResult)(nil),          // 151: slimfaas.v1.EventResult
+	nil,                          // 152: slimfaas.v1.CoordinationState.UsageEntry
+	nil,                          // 153: slimfaas.v1.ProcessStatus.StateHashesEntry
+	nil,                          // 154: slimfaas.v1.Probe.HeadersEntry
+	(*DataRequest)(nil),          // 155: slimfaas.v1.DataRequest
+	(*PublishMessage)(nil),       // 156: slimfaas.v1.PublishMessage
+	(*DataResponse)(nil),         // 157: slimfaas.v1.DataResponse
+	(*FullDataStore)(nil),        // 158: slimfaas.v1.FullDataStore
+	(*StoredRequest)(nil),        // 159: slimfaas.v1.StoredRequest
+	(*ReadFileRequest)(nil),      // 160: slimfaas.v1.ReadFileRequest
 }
 var file_slimfaas_proto_depIdxs = []int32{
-	17,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
-	19,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
-	20,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
-	23,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
-	24,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
-	25,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
-	26,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
-	27,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
-	28,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
-	29,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
-	30,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
-	32,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
-	21,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
-	22,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
-	154, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
-	155, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
-	18,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
-	155, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
-	154, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
-	20,  // 19: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
+	18,  // 0: slimfaas.v1.SubmitRequest.ops:type_name -> slimfaas.v1.Op
+	20,  // 1: slimfaas.v1.SubmitResponse.results:type_name -> slimfaas.v1.OpResult
+	21,  // 2: slimfaas.v1.Op.accept:type_name -> slimfaas.v1.Accept
+	24,  // 3: slimfaas.v1.Op.accept_frame:type_name -> slimfaas.v1.AcceptFrame
+	25,  // 4: slimfaas.v1.Op.callback:type_name -> slimfaas.v1.Callback
+	26,  // 5: slimfaas.v1.Op.cancel:type_name -> slimfaas.v1.Cancel
+	27,  // 6: slimfaas.v1.Op.open_session:type_name -> slimfaas.v1.OpenSession
+	28,  // 7: slimfaas.v1.Op.close_session:type_name -> slimfaas.v1.CloseSession
+	29,  // 8: slimfaas.v1.Op.acquire_lock:type_name -> slimfaas.v1.AcquireLock
+	30,  // 9: slimfaas.v1.Op.release_lock:type_name -> slimfaas.v1.ReleaseLock
+	31,  // 10: slimfaas.v1.Op.record_activity:type_name -> slimfaas.v1.RecordActivity
+	33,  // 11: slimfaas.v1.Op.set_scale:type_name -> slimfaas.v1.SetScale
+	22,  // 12: slimfaas.v1.Op.put_part:type_name -> slimfaas.v1.PutPart
+	23,  // 13: slimfaas.v1.Op.drop_upload:type_name -> slimfaas.v1.DropUpload
+	155, // 14: slimfaas.v1.Op.write_data:type_name -> slimfaas.v1.DataRequest
+	156, // 15: slimfaas.v1.Op.publish:type_name -> slimfaas.v1.PublishMessage
+	19,  // 16: slimfaas.v1.Op.ordered_accept:type_name -> slimfaas.v1.OrderedAccept
+	156, // 17: slimfaas.v1.Op.ordered_publish:type_name -> slimfaas.v1.PublishMessage
+	155, // 18: slimfaas.v1.Op.read_data:type_name -> slimfaas.v1.DataRequest
+	21,  // 19: slimfaas.v1.OrderedAccept.accept:type_name -> slimfaas.v1.Accept
 	0,   // 20: slimfaas.v1.OpResult.code:type_name -> slimfaas.v1.Code
-	42,  // 21: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
-	156, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
+	43,  // 21: slimfaas.v1.OpResult.run:type_name -> slimfaas.v1.Grant
+	157, // 22: slimfaas.v1.OpResult.data:type_name -> slimfaas.v1.DataResponse
 	2,   // 23: slimfaas.v1.OpResult.reason:type_name -> slimfaas.v1.Reason
 	1,   // 24: slimfaas.v1.OpResult.limit:type_name -> slimfaas.v1.QueueLimit
 	3,   // 25: slimfaas.v1.Accept.caller_kind:type_name -> slimfaas.v1.CallerKind
 	3,   // 26: slimfaas.v1.PutPart.caller_kind:type_name -> slimfaas.v1.CallerKind
 	4,   // 27: slimfaas.v1.OpenSession.kind:type_name -> slimfaas.v1.SessionKind
-	31,  // 28: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
+	32,  // 28: slimfaas.v1.RecordActivity.activities:type_name -> slimfaas.v1.Activity
 	0,   // 29: slimfaas.v1.HeartbeatResponse.code:type_name -> slimfaas.v1.Code
-	37,  // 30: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
-	38,  // 31: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
-	47,  // 32: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
-	40,  // 33: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
-	50,  // 34: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
-	41,  // 35: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
-	42,  // 36: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
-	45,  // 37: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
-	46,  // 38: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
-	48,  // 39: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
-	49,  // 40: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
-	14,  // 41: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
-	53,  // 42: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
-	38,  // 43: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
-	39,  // 44: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
-	50,  // 45: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
-	39,  // 46: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
+	38,  // 30: slimfaas.v1.DeliverUp.hello:type_name -> slimfaas.v1.Hello
+	39,  // 31: slimfaas.v1.DeliverUp.capacity:type_name -> slimfaas.v1.Capacity
+	48,  // 32: slimfaas.v1.DeliverUp.result:type_name -> slimfaas.v1.TryResult
+	41,  // 33: slimfaas.v1.DeliverUp.heartbeat:type_name -> slimfaas.v1.HeldHeartbeat
+	51,  // 34: slimfaas.v1.DeliverUp.slots:type_name -> slimfaas.v1.SlotReport
+	42,  // 35: slimfaas.v1.DeliverDown.welcome:type_name -> slimfaas.v1.Welcome
+	43,  // 36: slimfaas.v1.DeliverDown.grant:type_name -> slimfaas.v1.Grant
+	46,  // 37: slimfaas.v1.DeliverDown.grant_frame:type_name -> slimfaas.v1.GrantFrame
+	47,  // 38: slimfaas.v1.DeliverDown.withdraw:type_name -> slimfaas.v1.Withdraw
+	49,  // 39: slimfaas.v1.DeliverDown.result_ack:type_name -> slimfaas.v1.ResultAck
+	50,  // 40: slimfaas.v1.DeliverDown.list_held:type_name -> slimfaas.v1.ListHeld
+	15,  // 41: slimfaas.v1.DeliverDown.not_leader:type_name -> slimfaas.v1.NotLeader
+	54,  // 42: slimfaas.v1.DeliverDown.slots:type_name -> slimfaas.v1.SlotOrder
+	39,  // 43: slimfaas.v1.Hello.capacity:type_name -> slimfaas.v1.Capacity
+	40,  // 44: slimfaas.v1.Hello.held:type_name -> slimfaas.v1.Held
+	51,  // 45: slimfaas.v1.Hello.slots:type_name -> slimfaas.v1.SlotReport
+	40,  // 46: slimfaas.v1.HeldHeartbeat.held:type_name -> slimfaas.v1.Held
 	5,   // 47: slimfaas.v1.TryResult.outcome:type_name -> slimfaas.v1.TryOutcome
 	0,   // 48: slimfaas.v1.ResultAck.code:type_name -> slimfaas.v1.Code
-	51,  // 49: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
-	52,  // 50: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
-	54,  // 51: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
-	59,  // 52: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
-	59,  // 53: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
+	52,  // 49: slimfaas.v1.SlotReport.functions:type_name -> slimfaas.v1.FunctionSlots
+	53,  // 50: slimfaas.v1.FunctionSlots.pools:type_name -> slimfaas.v1.Slots
+	55,  // 51: slimfaas.v1.SlotOrder.shares:type_name -> slimfaas.v1.SlotShare
+	60,  // 52: slimfaas.v1.GetCallResponse.call:type_name -> slimfaas.v1.Call
+	60,  // 53: slimfaas.v1.GetResultResponse.call:type_name -> slimfaas.v1.Call
 	6,   // 54: slimfaas.v1.Call.state:type_name -> slimfaas.v1.CallState
-	63,  // 55: slimfaas.v1.CoordinationState.sessions:type_name -> slimfaas.v1.Session
-	64,  // 56: slimfaas.v1.CoordinationState.locks:type_name -> slimfaas.v1.Lock
-	65,  // 57: slimfaas.v1.CoordinationState.history:type_name -> slimfaas.v1.LastActivity
-	66,  // 58: slimfaas.v1.CoordinationState.overrides:type_name -> slimfaas.v1.Override
-	151, // 59: slimfaas.v1.CoordinationState.usage:type_name -> slimfaas.v1.CoordinationState.UsageEntry
+	64,  // 55: slimfaas.v1.CoordinationState.sessions:type_name -> slimfaas.v1.Session
+	65,  // 56: slimfaas.v1.CoordinationState.locks:type_name -> slimfaas.v1.Lock
+	66,  // 57: slimfaas.v1.CoordinationState.history:type_name -> slimfaas.v1.LastActivity
+	67,  // 58: slimfaas.v1.CoordinationState.overrides:type_name -> slimfaas.v1.Override
+	152, // 59: slimfaas.v1.CoordinationState.usage:type_name -> slimfaas.v1.CoordinationState.UsageEntry
 	4,   // 60: slimfaas.v1.Session.kind:type_name -> slimfaas.v1.SessionKind
-	82,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
-	70,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	73,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
-	74,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
-	75,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
-	79,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
-	81,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
-	104, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
-	127, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
-	152, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
-	72,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
-	71,  // 72: slimfaas.v1.ProcessStatus.hanging_subscribers:type_name -> slimfaas.v1.HangingSubscriber
+	83,  // 61: slimfaas.v1.ClusterResponse.members:type_name -> slimfaas.v1.Member
+	71,  // 62: slimfaas.v1.ClusterResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	74,  // 63: slimfaas.v1.ProcessStatus.certificates:type_name -> slimfaas.v1.CertificateStatus
+	75,  // 64: slimfaas.v1.ProcessStatus.disk:type_name -> slimfaas.v1.DiskStatus
+	76,  // 65: slimfaas.v1.ProcessStatus.access:type_name -> slimfaas.v1.AccessSettings
+	80,  // 66: slimfaas.v1.ProcessStatus.config_warnings:type_name -> slimfaas.v1.ConfigWarnings
+	82,  // 67: slimfaas.v1.ProcessStatus.missing_permissions:type_name -> slimfaas.v1.MissingPermission
+	105, // 68: slimfaas.v1.ProcessStatus.service_problems:type_name -> slimfaas.v1.RoutedService
+	128, // 69: slimfaas.v1.ProcessStatus.wakers:type_name -> slimfaas.v1.Client
+	153, // 70: slimfaas.v1.ProcessStatus.state_hashes:type_name -> slimfaas.v1.ProcessStatus.StateHashesEntry
+	73,  // 71: slimfaas.v1.ProcessStatus.notes:type_name -> slimfaas.v1.StatusNote
+	72,  // 72: slimfaas.v1.ProcessStatus.hanging_subscribers:type_name -> slimfaas.v1.HangingSubscriber
 	7,   // 73: slimfaas.v1.StatusNote.kind:type_name -> slimfaas.v1.NoteKind
-	77,  // 74: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
-	76,  // 75: slimfaas.v1.AccessSettings.forwarded_refusals:type_name -> slimfaas.v1.Refusal
-	76,  // 76: slimfaas.v1.AccessSettings.other_address_refusals:type_name -> slimfaas.v1.Refusal
-	76,  // 77: slimfaas.v1.AccessSettings.publisher_refusals:type_name -> slimfaas.v1.Refusal
-	80,  // 78: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
-	69,  // 79: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
-	85,  // 80: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
-	82,  // 81: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
-	94,  // 82: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
-	95,  // 83: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
-	96,  // 84: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
-	105, // 85: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
-	78,  // 86: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
-	9,   // 87: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
-	102, // 88: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
-	106, // 89: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
-	104, // 90: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
-	101, // 91: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
-	100, // 92: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
-	99,  // 93: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
-	98,  // 94: slimfaas.v1.FunctionRecord.unassigned_addresses:type_name -> slimfaas.v1.UnassignedAddresses
-	103, // 95: slimfaas.v1.FunctionRecord.followers:type_name -> slimfaas.v1.Follower
-	10,  // 96: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
-	109, // 97: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
-	109, // 98: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
-	108, // 99: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
-	11,  // 100: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
-	8,   // 101: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
-	106, // 102: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
-	107, // 103: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
-	12,  // 104: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
-	153, // 105: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
-	96,  // 106: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
-	111, // 107: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
-	96,  // 108: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
-	110, // 109: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
-	97,  // 110: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
-	105, // 111: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
-	97,  // 112: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
-	96,  // 113: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
-	120, // 114: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
-	118, // 115: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
-	119, // 116: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
-	119, // 117: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
-	129, // 118: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
-	128, // 119: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
-	128, // 120: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
-	122, // 121: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
-	121, // 122: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
-	124, // 123: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
-	70,  // 124: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
-	127, // 125: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
-	127, // 126: slimfaas.v1.Attempts.waking_call:type_name -> slimfaas.v1.Client
-	127, // 127: slimfaas.v1.Attempts.last_call:type_name -> slimfaas.v1.Client
-	96,  // 128: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
-	138, // 129: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
-	82,  // 130: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
-	137, // 131: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
-	157, // 132: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
-	136, // 133: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
-	135, // 134: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
-	133, // 135: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
-	132, // 136: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
-	131, // 137: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
-	131, // 138: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
-	1,   // 139: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
-	2,   // 140: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
-	134, // 141: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
-	134, // 142: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
-	13,  // 143: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
-	140, // 144: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
-	139, // 145: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
-	59,  // 146: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
-	144, // 147: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
-	70,  // 148: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
-	158, // 149: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
-	148, // 150: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
-	150, // 151: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
-	61,  // 152: slimfaas.v1.CoordinationState.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
-	15,  // 153: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
-	35,  // 154: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
-	33,  // 155: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
-	55,  // 156: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
-	57,  // 157: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
-	60,  // 158: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.CoordinationRequest
-	67,  // 159: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
-	68,  // 160: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
-	43,  // 161: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
-	154, // 162: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
-	159, // 163: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
-	112, // 164: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
-	83,  // 165: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
-	86,  // 166: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
-	87,  // 167: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
-	88,  // 168: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
-	90,  // 169: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
-	92,  // 170: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
-	16,  // 171: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
-	36,  // 172: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
-	34,  // 173: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
-	56,  // 174: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
-	58,  // 175: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
-	62,  // 176: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.CoordinationState
-	130, // 177: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
-	69,  // 178: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
-	44,  // 179: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
-	156, // 180: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
-	44,  // 181: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
-	113, // 182: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
-	84,  // 183: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
-	89,  // 184: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 185: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
-	89,  // 186: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
-	91,  // 187: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
-	93,  // 188: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
-	171, // [171:189] is the sub-list for method output_type
-	153, // [153:171] is the sub-list for method input_type
-	153, // [153:153] is the sub-list for extension type_name
-	153, // [153:153] is the sub-list for extension extendee
-	0,   // [0:153] is the sub-list for field type_name
+	78,  // 74: slimfaas.v1.AccessSettings.proxy_names:type_name -> slimfaas.v1.ProxyName
+	77,  // 75: slimfaas.v1.AccessSettings.forwarded_refusals:type_name -> slimfaas.v1.Refusal
+	77,  // 76: slimfaas.v1.AccessSettings.other_address_refusals:type_name -> slimfaas.v1.Refusal
+	77,  // 77: slimfaas.v1.AccessSettings.publisher_refusals:type_name -> slimfaas.v1.Refusal
+	81,  // 78: slimfaas.v1.ConfigWarnings.warnings:type_name -> slimfaas.v1.ConfigWarning
+	8,   // 79: slimfaas.v1.ConfigWarning.kind:type_name -> slimfaas.v1.WarningKind
+	70,  // 80: slimfaas.v1.NodeResponse.cluster:type_name -> slimfaas.v1.ClusterResponse
+	86,  // 81: slimfaas.v1.NodeResponse.format:type_name -> slimfaas.v1.DataFormat
+	83,  // 82: slimfaas.v1.AddMemberRequest.member:type_name -> slimfaas.v1.Member
+	95,  // 83: slimfaas.v1.BackupResponse.header:type_name -> slimfaas.v1.BackupHeader
+	96,  // 84: slimfaas.v1.BackupResponse.end:type_name -> slimfaas.v1.BackupEnd
+	97,  // 85: slimfaas.v1.FunctionRecord.version:type_name -> slimfaas.v1.Version
+	106, // 86: slimfaas.v1.FunctionRecord.replicas:type_name -> slimfaas.v1.Replica
+	79,  // 87: slimfaas.v1.FunctionRecord.ambiguous_names:type_name -> slimfaas.v1.AmbiguousName
+	10,  // 88: slimfaas.v1.FunctionRecord.keep_awake:type_name -> slimfaas.v1.KeepAwake
+	103, // 89: slimfaas.v1.FunctionRecord.ports:type_name -> slimfaas.v1.PortGrant
+	107, // 90: slimfaas.v1.FunctionRecord.namespace_pods:type_name -> slimfaas.v1.Identity
+	105, // 91: slimfaas.v1.FunctionRecord.services:type_name -> slimfaas.v1.RoutedService
+	102, // 92: slimfaas.v1.FunctionRecord.operator_stop:type_name -> slimfaas.v1.OperatorStop
+	101, // 93: slimfaas.v1.FunctionRecord.last_failed_start:type_name -> slimfaas.v1.FailedStart
+	100, // 94: slimfaas.v1.FunctionRecord.namespace_rules:type_name -> slimfaas.v1.NamespaceRules
+	99,  // 95: slimfaas.v1.FunctionRecord.unassigned_addresses:type_name -> slimfaas.v1.UnassignedAddresses
+	104, // 96: slimfaas.v1.FunctionRecord.followers:type_name -> slimfaas.v1.Follower
+	11,  // 97: slimfaas.v1.Replica.state:type_name -> slimfaas.v1.ReplicaState
+	110, // 98: slimfaas.v1.Replica.probe:type_name -> slimfaas.v1.Probe
+	110, // 99: slimfaas.v1.Replica.startup:type_name -> slimfaas.v1.Probe
+	109, // 100: slimfaas.v1.Replica.worker:type_name -> slimfaas.v1.WorkerPlace
+	12,  // 101: slimfaas.v1.Replica.closure:type_name -> slimfaas.v1.Closure
+	9,   // 102: slimfaas.v1.Replica.nested_calls:type_name -> slimfaas.v1.NestedCalls
+	107, // 103: slimfaas.v1.Replica.identity:type_name -> slimfaas.v1.Identity
+	108, // 104: slimfaas.v1.Identity.addresses:type_name -> slimfaas.v1.OwnAddress
+	13,  // 105: slimfaas.v1.Probe.kind:type_name -> slimfaas.v1.ProbeKind
+	154, // 106: slimfaas.v1.Probe.headers:type_name -> slimfaas.v1.Probe.HeadersEntry
+	97,  // 107: slimfaas.v1.TableDigest.version:type_name -> slimfaas.v1.Version
+	112, // 108: slimfaas.v1.TableDigest.helper_failures:type_name -> slimfaas.v1.HelperFailure
+	97,  // 109: slimfaas.v1.PullRequest.since:type_name -> slimfaas.v1.Version
+	111, // 110: slimfaas.v1.PullResponse.digest:type_name -> slimfaas.v1.TableDigest
+	98,  // 111: slimfaas.v1.PullResponse.records:type_name -> slimfaas.v1.FunctionRecord
+	106, // 112: slimfaas.v1.ReplicaHint.replica:type_name -> slimfaas.v1.Replica
+	98,  // 113: slimfaas.v1.RecordAnnouncement.record:type_name -> slimfaas.v1.FunctionRecord
+	97,  // 114: slimfaas.v1.RecordAnnouncement.version:type_name -> slimfaas.v1.Version
+	121, // 115: slimfaas.v1.LoadReport.functions:type_name -> slimfaas.v1.FunctionLoad
+	119, // 116: slimfaas.v1.LoadReport.listeners:type_name -> slimfaas.v1.Listeners
+	120, // 117: slimfaas.v1.Listeners.failed:type_name -> slimfaas.v1.PortError
+	120, // 118: slimfaas.v1.Listeners.dropped:type_name -> slimfaas.v1.PortError
+	130, // 119: slimfaas.v1.FunctionLoad.draining:type_name -> slimfaas.v1.DrainReport
+	129, // 120: slimfaas.v1.FunctionLoad.calls:type_name -> slimfaas.v1.WorkCount
+	129, // 121: slimfaas.v1.FunctionLoad.work:type_name -> slimfaas.v1.WorkCount
+	123, // 122: slimfaas.v1.FunctionLoad.busy:type_name -> slimfaas.v1.BusyReplica
+	122, // 123: slimfaas.v1.FunctionLoad.outcomes:type_name -> slimfaas.v1.Outcomes
+	125, // 124: slimfaas.v1.Attempts.attempts:type_name -> slimfaas.v1.Attempt
+	71,  // 125: slimfaas.v1.Attempts.status:type_name -> slimfaas.v1.ProcessStatus
+	128, // 126: slimfaas.v1.Attempts.holders:type_name -> slimfaas.v1.Client
+	128, // 127: slimfaas.v1.Attempts.waking_call:type_name -> slimfaas.v1.Client
+	128, // 128: slimfaas.v1.Attempts.last_call:type_name -> slimfaas.v1.Client
+	97,  // 129: slimfaas.v1.DrainReport.version:type_name -> slimfaas.v1.Version
+	139, // 130: slimfaas.v1.DemandReport.functions:type_name -> slimfaas.v1.FunctionDemand
+	83,  // 131: slimfaas.v1.DemandReport.members:type_name -> slimfaas.v1.Member
+	138, // 132: slimfaas.v1.DemandReport.late_schedules:type_name -> slimfaas.v1.LateSchedule
+	158, // 133: slimfaas.v1.DemandReport.full_data_store:type_name -> slimfaas.v1.FullDataStore
+	137, // 134: slimfaas.v1.DemandReport.stream_problems:type_name -> slimfaas.v1.StreamProblem
+	136, // 135: slimfaas.v1.DemandReport.unread_streams:type_name -> slimfaas.v1.UnreadStream
+	134, // 136: slimfaas.v1.DemandReport.schedules:type_name -> slimfaas.v1.ScheduleReport
+	133, // 137: slimfaas.v1.DemandReport.limits:type_name -> slimfaas.v1.LimitReport
+	132, // 138: slimfaas.v1.DemandReport.shared_streams:type_name -> slimfaas.v1.NameInNamespaces
+	132, // 139: slimfaas.v1.DemandReport.ambiguous_names:type_name -> slimfaas.v1.NameInNamespaces
+	1,   // 140: slimfaas.v1.LimitReport.limit:type_name -> slimfaas.v1.QueueLimit
+	2,   // 141: slimfaas.v1.LimitReport.quota:type_name -> slimfaas.v1.Reason
+	135, // 142: slimfaas.v1.ScheduleReport.failing:type_name -> slimfaas.v1.ScheduleFailure
+	135, // 143: slimfaas.v1.ScheduleReport.waiting:type_name -> slimfaas.v1.ScheduleFailure
+	14,  // 144: slimfaas.v1.ScheduleFailure.cause:type_name -> slimfaas.v1.ScheduleCause
+	141, // 145: slimfaas.v1.FunctionDemand.stall:type_name -> slimfaas.v1.Stall
+	140, // 146: slimfaas.v1.FunctionDemand.blocked_keys:type_name -> slimfaas.v1.BlockedKey
+	60,  // 147: slimfaas.v1.BlockedKey.holder:type_name -> slimfaas.v1.Call
+	145, // 148: slimfaas.v1.ExplainRequest.query:type_name -> slimfaas.v1.MetricsQuery
+	71,  // 149: slimfaas.v1.ExplainResponse.status:type_name -> slimfaas.v1.ProcessStatus
+	159, // 150: slimfaas.v1.EventShare.request:type_name -> slimfaas.v1.StoredRequest
+	149, // 151: slimfaas.v1.EventShare.targets:type_name -> slimfaas.v1.EventTarget
+	151, // 152: slimfaas.v1.EventShareReply.results:type_name -> slimfaas.v1.EventResult
+	62,  // 153: slimfaas.v1.CoordinationState.UsageEntry.value:type_name -> slimfaas.v1.NameUsage
+	16,  // 154: slimfaas.v1.QueueService.Submit:input_type -> slimfaas.v1.SubmitRequest
+	36,  // 155: slimfaas.v1.QueueService.Deliver:input_type -> slimfaas.v1.DeliverUp
+	34,  // 156: slimfaas.v1.QueueService.Heartbeat:input_type -> slimfaas.v1.HeartbeatRequest
+	56,  // 157: slimfaas.v1.QueueService.GetCall:input_type -> slimfaas.v1.GetCallRequest
+	58,  // 158: slimfaas.v1.QueueService.GetResult:input_type -> slimfaas.v1.GetResultRequest
+	61,  // 159: slimfaas.v1.QueueService.Facts:input_type -> slimfaas.v1.CoordinationRequest
+	68,  // 160: slimfaas.v1.QueueService.Demand:input_type -> slimfaas.v1.DemandRequest
+	69,  // 161: slimfaas.v1.QueueService.Cluster:input_type -> slimfaas.v1.ClusterRequest
+	44,  // 162: slimfaas.v1.QueueService.ReadPayload:input_type -> slimfaas.v1.ReadPayloadRequest
+	155, // 163: slimfaas.v1.DataService.ReadData:input_type -> slimfaas.v1.DataRequest
+	160, // 164: slimfaas.v1.DataService.ReadFile:input_type -> slimfaas.v1.ReadFileRequest
+	113, // 165: slimfaas.v1.TableService.Pull:input_type -> slimfaas.v1.PullRequest
+	84,  // 166: slimfaas.v1.AdminService.Node:input_type -> slimfaas.v1.NodeRequest
+	87,  // 167: slimfaas.v1.AdminService.AddMember:input_type -> slimfaas.v1.AddMemberRequest
+	88,  // 168: slimfaas.v1.AdminService.PromoteMember:input_type -> slimfaas.v1.PromoteMemberRequest
+	89,  // 169: slimfaas.v1.AdminService.RemoveMember:input_type -> slimfaas.v1.RemoveMemberRequest
+	91,  // 170: slimfaas.v1.AdminService.Transfer:input_type -> slimfaas.v1.TransferRequest
+	93,  // 171: slimfaas.v1.AdminService.Backup:input_type -> slimfaas.v1.BackupRequest
+	17,  // 172: slimfaas.v1.QueueService.Submit:output_type -> slimfaas.v1.SubmitResponse
+	37,  // 173: slimfaas.v1.QueueService.Deliver:output_type -> slimfaas.v1.DeliverDown
+	35,  // 174: slimfaas.v1.QueueService.Heartbeat:output_type -> slimfaas.v1.HeartbeatResponse
+	57,  // 175: slimfaas.v1.QueueService.GetCall:output_type -> slimfaas.v1.GetCallResponse
+	59,  // 176: slimfaas.v1.QueueService.GetResult:output_type -> slimfaas.v1.GetResultResponse
+	63,  // 177: slimfaas.v1.QueueService.Facts:output_type -> slimfaas.v1.CoordinationState
+	131, // 178: slimfaas.v1.QueueService.Demand:output_type -> slimfaas.v1.DemandReport
+	70,  // 179: slimfaas.v1.QueueService.Cluster:output_type -> slimfaas.v1.ClusterResponse
+	45,  // 180: slimfaas.v1.QueueService.ReadPayload:output_type -> slimfaas.v1.ReadPayloadResponse
+	157, // 181: slimfaas.v1.DataService.ReadData:output_type -> slimfaas.v1.DataResponse
+	45,  // 182: slimfaas.v1.DataService.ReadFile:output_type -> slimfaas.v1.ReadPayloadResponse
+	114, // 183: slimfaas.v1.TableService.Pull:output_type -> slimfaas.v1.PullResponse
+	85,  // 184: slimfaas.v1.AdminService.Node:output_type -> slimfaas.v1.NodeResponse
+	90,  // 185: slimfaas.v1.AdminService.AddMember:output_type -> slimfaas.v1.ChangeResponse
+	90,  // 186: slimfaas.v1.AdminService.PromoteMember:output_type -> slimfaas.v1.ChangeResponse
+	90,  // 187: slimfaas.v1.AdminService.RemoveMember:output_type -> slimfaas.v1.ChangeResponse
+	92,  // 188: slimfaas.v1.AdminService.Transfer:output_type -> slimfaas.v1.TransferResponse
+	94,  // 189: slimfaas.v1.AdminService.Backup:output_type -> slimfaas.v1.BackupResponse
+	172, // [172:190] is the sub-list for method output_type
+	154, // [154:172] is the sub-list for method input_type
+	154, // [154:154] is the sub-list for extension type_name
+	154, // [154:154] is the sub-list for extension extendee
+	0,   // [0:154] is the sub-list for field type_name
 }
 
 func init() { file_slimfaas_proto_init() }
@@ -13482,7 +13561,7 @@ func file_slimfaas_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_slimfaas_proto_rawDesc), len(file_slimfaas_proto_rawDesc)),
-			NumEnums:      14,
+			NumEnums:      15,
 			NumMessages:   140,
 			NumExtensions: 0,
 			NumServices:   4,
