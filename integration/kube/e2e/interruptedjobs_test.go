@@ -155,3 +155,39 @@ func TestEvictedRuns(t *testing.T) {
 	checkEnd("export", retried, "Failed", 3)
 	checkEnd("export", finished, "Succeeded", 1)
 }
+
+// TestRunEvictedByTheKubeletHasFailed makes the kubelet evict a run to admit a critical pod, which it does in the same
+// way as at a node's shutdown. The program exits with 0.
+func TestRunEvictedByTheKubeletHasFailed(t *testing.T) {
+	skipIfShort(t)
+	requireCluster(t)
+	ensureInstalled(t)
+	const slot = "limits: {example.com/slot: 1}"
+	node := kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=scaler",
+		"-o", "jsonpath={.items[0].spec.nodeName}")
+	kubectl(t, "patch", "node", node, "--subresource=status", "-p", `{"status": {"capacity": {"example.com/slot": "1"}}}`)
+	applyManifest(t, strings.NewReplacer(
+		"terminationGracePeriodSeconds: 1", "terminationGracePeriodSeconds: 30",
+		"resources: {", "resources: {"+slot+", ",
+	).Replace(jobManifest("preempted", 1, "[work, 1s]")))
+	defer kubectl(t, "delete", "cronjob", "-n", namespace, "preempted")
+	operatorURL := forwardOperatorPort(t)
+	id := startJob(t, "preempted", `{"BackoffLimit":0}`)
+	waitForJobState(t, operatorURL, "preempted", id, "Running")
+
+	applyManifest(t, `---
+apiVersion: v1
+kind: Pod
+metadata: {name: critical}
+spec:
+  nodeName: `+node+`
+  priorityClassName: system-node-critical
+  terminationGracePeriodSeconds: 1
+  containers: [{name: main, image: "slimfaas/demo-function:dev", resources: {`+slot+`}}]
+`)
+	defer kubectl(t, "delete", "pod", "-n", namespace, "critical")
+	run := waitForJobState(t, operatorURL, "preempted", id, "Succeeded", "Failed")
+	if run.State != "Failed" || run.Attempts != 1 || run.Output != "working\nsaved\n" {
+		t.Errorf("run = %+v, want it Failed after one attempt that saved its work", run)
+	}
+}

@@ -27,7 +27,7 @@ const (
 	// in the cluster ignore it.
 	labelInstallation = "slimfaas.io/runs-of"
 	labelRunID        = "slimfaas.io/run" // the run's id in the queue
-	// labelFailsIfStopped marks a Job whose success does not count if its pod was deleted before it exited.
+	// labelFailsIfStopped marks a Job whose success does not count if its pod was evicted or deleted before it exited.
 	labelFailsIfStopped = "slimfaas.io/fails-if-stopped"
 )
 
@@ -401,7 +401,7 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 		run.Phase = orchestrator.RunRunning
 		run.Detail = "it is being stopped"
 		run.ImageUnavailable = false
-	// An evicted pod fails and is replaced, even if its container exits with 0.
+	// An exit with 0 counts only once the Job is complete, because the pod may yet fail and be replaced.
 	case anyRunning, lastAttempt != nil && lastAttempt.ExitCode == 0 && !lastAttempt.hasPodFailed:
 		run.Phase = orchestrator.RunRunning
 		run.Detail = ""

@@ -18,7 +18,7 @@ import (
 )
 
 // stoppedPod is a pod that was evicted or deleted before it exited. Many programs exit with 0 on SIGTERM, and its Job
-// is then complete. Nothing in the Job tells of the stop, and the pod is soon gone.
+// is then complete. Nothing in the Job tells of the stop, and a deleted pod is soon gone.
 type stoppedPod struct {
 	name   string // empty if it was gone before the session began
 	jobUID types.UID
@@ -30,9 +30,17 @@ func (s *session) trackStop(runName string, jobUID types.UID, pod *corev1.Pod) {
 	switch {
 	case pod.Status.Phase == corev1.PodFailed: // Kubernetes counts the attempt, and replaces the pod
 		delete(s.stoppedPods[runName], stopped)
-	case pod.DeletionTimestamp != nil && !haveContainersExited(s.pods[runName][pod.Name]):
+	case pod.DeletionTimestamp != nil && !haveContainersExited(s.pods[runName][pod.Name]), isStoppedByKubelet(pod):
 		s.recordStop(runName, stopped)
 	}
+}
+
+// isStoppedByKubelet reports whether the kubelet has evicted a pod, as at a node's shutdown or under memory pressure.
+// It does not delete the pod, and lets the exit status decide its phase. The condition's other reasons only announce a
+// deletion, which may never come.
+func isStoppedByKubelet(pod *corev1.Pod) bool {
+	c := podinfo.Condition(pod, corev1.DisruptionTarget)
+	return c != nil && c.Status == corev1.ConditionTrue && c.Reason == corev1.PodReasonTerminationByKubelet
 }
 
 // recordStop adds to stoppedPods. The caller holds mu.

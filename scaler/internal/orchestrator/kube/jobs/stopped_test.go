@@ -13,6 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/podinfo"
 )
 
+func disruption(reason string) []corev1.PodCondition {
+	return []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: corev1.ConditionTrue, Reason: reason}}
+}
+
 func TestRunWhosePodWasStoppedHasNotSucceeded(t *testing.T) {
 	t.Parallel()
 	const succeeded, interrupted = orchestrator.RunSucceeded, orchestrator.RunFailed
@@ -21,13 +25,17 @@ func TestRunWhosePodWasStoppedHasNotSucceeded(t *testing.T) {
 		events string // what the watches deliver after the first pod has started
 		want   orchestrator.RunPhase
 	}{
-		"undisturbed":                {nil, "exit0 succeed complete", succeeded},
-		"evicted":                    {nil, "delete exit0 succeed gone complete", interrupted},
-		"the Job's watch is ahead":   {nil, "complete delete exit0 succeed gone", interrupted},
-		"deleted after its exit":     {nil, "exit0 succeed delete gone complete", succeeded},
-		"deleted with its sidecar":   {nil, "exit0 delete succeed gone complete", succeeded},
-		"its replacement has worked": {nil, "delete fail gone replace exit0 succeed complete", succeeded},
-		"explicit policy":            {new(batchv1.Failed), "delete exit0 succeed gone complete", succeeded},
+		"undisturbed":                 {nil, "exit0 succeed complete", succeeded},
+		"evicted":                     {nil, "delete exit0 succeed gone complete", interrupted},
+		"the Job's watch is ahead":    {nil, "complete delete exit0 succeed gone", interrupted},
+		"deleted after its exit":      {nil, "exit0 succeed delete gone complete", succeeded},
+		"deleted with its sidecar":    {nil, "exit0 delete succeed gone complete", succeeded},
+		"its replacement has worked":  {nil, "delete fail gone replace exit0 succeed complete", succeeded},
+		"evicted by the kubelet":      {nil, "exit0 kubelet succeed complete", interrupted},
+		"replaced after the kubelet":  {nil, "kubelet fail replace exit0 succeed complete", succeeded},
+		"only marked for preemption":  {nil, "scheduler exit0 succeed complete", succeeded},
+		"explicit policy and kubelet": {new(batchv1.Failed), "exit0 kubelet succeed complete", succeeded},
+		"explicit policy":             {new(batchv1.Failed), "delete exit0 succeed gone complete", succeeded},
 	} {
 		cron := testCronJob()
 		cron.Spec.JobTemplate.Spec.PodReplacementPolicy = c.policy
@@ -69,6 +77,10 @@ func TestRunWhosePodWasStoppedHasNotSucceeded(t *testing.T) {
 			switch event {
 			case "delete":
 				pod.DeletionTimestamp = new(metav1.Now())
+			case "kubelet":
+				pod.Status.Conditions = disruption(corev1.PodReasonTerminationByKubelet)
+			case "scheduler":
+				pod.Status.Conditions = disruption(corev1.PodReasonPreemptionByScheduler)
 			case "exit0":
 				pod.Status.ContainerStatuses[0].State.Terminated = &corev1.ContainerStateTerminated{}
 			case "succeed":
@@ -85,7 +97,8 @@ func TestRunWhosePodWasStoppedHasNotSucceeded(t *testing.T) {
 			case "gone":
 				s.putPod(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}}, true)
 			default:
-				s.putPod(pod.DeepCopy(), false)
+				trimmed, _ := podinfo.Trim(pod.DeepCopy())
+				s.putPod(trimmed.(*corev1.Pod), false)
 			}
 			if got := sink.run.Phase; got.IsTerminal() && got != c.want {
 				t.Errorf("%s: phase after %q = %d, want %d in the end", name, event, got, c.want)

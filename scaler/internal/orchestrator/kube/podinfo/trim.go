@@ -95,7 +95,8 @@ func IsSidecar(c *corev1.Container) bool {
 
 func trimPodConditions(conditions []corev1.PodCondition) (kept []corev1.PodCondition) {
 	for i := range conditions {
-		if conditions[i].Type == corev1.PodReady || conditions[i].Type == corev1.PodScheduled {
+		switch conditions[i].Type {
+		case corev1.PodReady, corev1.PodScheduled, corev1.DisruptionTarget:
 			kept = append(kept, conditions[i])
 		}
 	}
