@@ -69,4 +69,44 @@ func TestCrashLoopDetection(t *testing.T) {
 	})
 }
 
+func TestCrashesWhileFollowersStartAreNoCrashLoop(t *testing.T) {
+	t.Parallel()
+	for awaited, isExcused := range map[string]bool{wire.AwaitedFollowerPrefix + "db.staging": true, "db.staging": false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, f := newSet(t, newRecord(1, 1))
+			seq := uint64(1)
+			applyAfter := func(delay time.Duration, crashCount uint32, awaited ...string) {
+				time.Sleep(delay)
+				r := newReplica(1, pending)
+				r.Cause = "Crashed"
+				r.CrashCount = crashCount
+				seq++
+				record := newRecord(1, seq, r)
+				record.Awaited = awaited
+				s.Apply(record, defaultSpec())
+			}
+			expectCrashLoop := func(when string, want bool) {
+				t.Helper()
+				if got := f.InCrashLoop(time.Now()); got != want {
+					t.Errorf("awaiting %q, %s: InCrashLoop() = %t, want %t", awaited, when, got, want)
+				}
+			}
+			for crashCount := range uint32(3) {
+				applyAfter(15*time.Second, crashCount+1, awaited)
+			}
+			expectCrashLoop("during the wait", !isExcused)
+			applyAfter(15*time.Second, 3)
+			applyAfter(10*time.Second, 0) // the kubelet reports the exit first, and the back-off later
+			applyAfter(5*time.Second, 0)
+			applyAfter(10*time.Second, 4)
+			applyAfter(time.Minute, 4)
+			expectCrashLoop("after a crash 10 s after the wait", !isExcused)
+			applyAfter(0, 5)
+			expectCrashLoop("after a later crash", true)
+			applyAfter(0, 5, awaited)
+			expectCrashLoop("while a new leader reads the followers' counts", true)
+		})
+	}
+}
+
 var internalCaller = access.NewPrincipal(access.Caller{}, access.Keys{IsOperator: true}, access.Settings{}, nil)

@@ -358,3 +358,23 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 		}
 	}
 }
+
+func TestExitOfInitContainerIsReportedBeforeItsBackOff(t *testing.T) {
+	t.Parallel()
+	for exitCode, want := range map[int32]function.Cause{0: "", 1: function.CauseCrashed} {
+		pod := podtest.New(func(p *corev1.Pod) {
+			p.Status.Conditions = nil
+			p.Status.ContainerStatuses[0].State = corev1.ContainerState{
+				Waiting: &corev1.ContainerStateWaiting{Reason: "PodInitializing"},
+			}
+			p.Status.InitContainerStatuses = []corev1.ContainerStatus{{
+				Name:  "connect",
+				State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: exitCode}},
+			}}
+		})
+		got := replicaFromPod(pod, callTarget{container: &pod.Spec.Containers[0], port: 8080}, false)
+		if got.Cause != want || got.CrashCount != 0 {
+			t.Errorf("exit code %d: Cause = %q with %d crashes, want %q with none", exitCode, got.Cause, got.CrashCount, want)
+		}
+	}
+}

@@ -16,7 +16,7 @@ func setCause(r *orchestrator.Replica, pod *corev1.Pod, container *corev1.Contai
 	if r.Phase == orchestrator.Ready || r.Phase == orchestrator.TerminatingOrFailed {
 		return
 	}
-	stuck := podinfo.StuckContainer(pod)
+	stuck, failed := podinfo.StuckContainer(pod), failedContainer(pod)
 	switch {
 	case r.Unschedulable:
 		r.Cause = function.CauseUnschedulable
@@ -26,9 +26,24 @@ func setCause(r *orchestrator.Replica, pod *corev1.Pod, container *corev1.Contai
 	case status.State.Terminated != nil:
 		r.Cause = podinfo.CauseOfExit(status.State.Terminated)
 		r.Detail += podinfo.DescribeTermination(status.State.Terminated)
+	case failed != nil:
+		r.Cause = podinfo.CauseOfExit(failed.State.Terminated)
+		r.Detail = "container " + failed.Name + " has failed" + podinfo.DescribeTermination(failed.State.Terminated)
 	case status.State.Running != nil && !hasOtherReadinessConditions(pod, container):
 		r.Cause = causeOfProbe(container, status)
 	}
+}
+
+// failedContainer returns a container, such as an init container, that has just exited with an error, or nil.
+func failedContainer(pod *corev1.Pod) *corev1.ContainerStatus {
+	for _, statuses := range [][]corev1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses} {
+		for i := range statuses {
+			if exit := statuses[i].State.Terminated; exit != nil && exit.ExitCode != 0 {
+				return &statuses[i]
+			}
+		}
+	}
+	return nil
 }
 
 // causeOfProbe returns the cause for a running container that is not ready. Kubernetes does not say why a probe
