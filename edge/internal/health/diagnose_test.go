@@ -92,6 +92,16 @@ func TestDiagnose(t *testing.T) {
 				Omitted:  2,
 			}
 		}, "ignored-annotation", "annotations", "Job j has a setting"},
+		"follower is reset": {func(in *Installation) {
+			in.Processes[scalerIndex].Status.ConfigWarnings.Warnings = []*wire.ConfigWarning{
+				{Namespace: "staging", Kind: wire.WarningKind_WARNING_KIND_FOLLOWER_RESET},
+			}
+		}, "follower-reset", "", "sleeping-namespaces.md#gitops"},
+		"follower is not ready": {func(in *Installation) {
+			in.Processes[scalerIndex].Status.ConfigWarnings.Warnings = []*wire.ConfigWarning{
+				{Namespace: "staging", Kind: wire.WarningKind_WARNING_KIND_FOLLOWER_UNREADY},
+			}
+		}, "follower-unready", "", "kubectl -n staging get pods"},
 		"two scalers lack one permission": {func(in *Installation) {
 			in.Processes[scalerIndex].Status.MissingPermissions = []*wire.MissingPermission{{Resource: "pods", Rule: "{…}"}}
 			in.Processes = append(in.Processes, in.Processes[scalerIndex])

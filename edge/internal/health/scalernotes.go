@@ -60,6 +60,8 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 					"saved, and a request that arrives meanwhile waits."
 				note.Remedy = "Many programs ignore the stop signal as PID 1, so give its service `init: true`. " +
 					"If it needs more time, raise its `stop_grace_period`."
+			case wire.NoteKind_NOTE_KIND_FOLLOWERS_STOPPED:
+				note = describeStoppedFollowers(n, in.Suggest)
 			case wire.NoteKind_NOTE_KIND_RUN_NOT_CREATED:
 				if isReportedAsWaiting(in.Schedules, n.GetJob()) {
 					continue

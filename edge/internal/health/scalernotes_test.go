@@ -38,6 +38,18 @@ func TestRunWithoutItsJobIsReportedOnce(t *testing.T) {
 	}
 }
 
+func TestStoppedFollowersGetANoteWithTheCommand(t *testing.T) {
+	t.Parallel()
+	status := &wire.ProcessStatus{Notes: []*wire.StatusNote{
+		{Kind: wire.NoteKind_NOTE_KIND_FOLLOWERS_STOPPED, Namespace: "staging", Detail: "statefulset/db"},
+	}}
+	notes := describeScalerNotes(&Installation{Processes: []Process{{Program: Scaler, Status: status}}})
+	const want = "kubectl -n staging scale statefulset/db --replicas=1"
+	if len(notes) != 1 || notes[0].Severity != Note || !strings.Contains(notes[0].Remedy, want) {
+		t.Errorf("notes = %+v, want one that shows %q", notes, want)
+	}
+}
+
 func TestDeniedNamespaceIsRepairedByApplyingAgain(t *testing.T) {
 	t.Parallel()
 	status := &wire.ProcessStatus{MissingPermissions: []*wire.MissingPermission{{Resource: "pods", Namespace: "blog"}}}

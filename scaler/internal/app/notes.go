@@ -55,6 +55,12 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 		}
 		addUnknown(name, "", functions[name].Spec.DependsOn)
 	}
+	decisions := a.controller.FollowerDecisions()
+	for _, namespace := range slices.Sorted(maps.Keys(decisions)) {
+		if stopped := decisions[namespace].Stopped; stopped != "" {
+			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_FOLLOWERS_STOPPED, Namespace: namespace, Detail: stopped})
+		}
+	}
 	byJob := a.jobs.DependenciesByJob()
 	for _, name := range slices.Sorted(maps.Keys(byJob)) {
 		addUnknown("", name, byJob[name])

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/decide/follow"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/api/statusview"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -43,9 +44,14 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 				byFunction[name] = append(byFunction[name], f.DriverWarnings...)
 			}
 		}
-		byNamespace := a.workloads.NamespaceWarnings()
-		for name, warnings := range a.controller.FollowerWarnings() {
-			byNamespace[name] = append(byNamespace[name], warnings...)
+		byNamespace := map[string][]follow.Warning{}
+		for name, texts := range a.workloads.NamespaceWarnings() {
+			for _, text := range texts {
+				byNamespace[name] = append(byNamespace[name], follow.Warning{Text: text})
+			}
+		}
+		for name, decision := range a.controller.FollowerDecisions() {
+			byNamespace[name] = append(byNamespace[name], decision.Warnings...)
 		}
 		status.ConfigWarnings = listConfigWarnings(byNamespace, byFunction, a.jobs.ConfigWarnings())
 		status.Notes = a.statusNotes(ctx)
@@ -56,7 +62,9 @@ func (a *App) handleStatus(ctx context.Context, _ *wire.ExplainRequest) (*wire.E
 }
 
 // listConfigWarnings lists the warnings in order of name, and only counts those beyond maxWarningBytes.
-func listConfigWarnings(byNamespace, byFunction, byJob map[string][]string) *wire.ConfigWarnings {
+func listConfigWarnings(
+	byNamespace map[string][]follow.Warning, byFunction, byJob map[string][]string,
+) *wire.ConfigWarnings {
 	list, size := &wire.ConfigWarnings{}, 0
 	add := func(warning *wire.ConfigWarning) {
 		size += proto.Size(warning)
@@ -67,10 +75,11 @@ func listConfigWarnings(byNamespace, byFunction, byJob map[string][]string) *wir
 		list.Warnings = append(list.Warnings, warning)
 	}
 	for _, name := range slices.Sorted(maps.Keys(byNamespace)) {
-		for _, text := range byNamespace[name] {
+		for _, warning := range byNamespace[name] {
 			add(&wire.ConfigWarning{
 				Namespace: name,
-				Text:      text,
+				Kind:      warning.Kind,
+				Text:      warning.Text,
 			})
 		}
 	}

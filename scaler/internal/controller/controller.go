@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/decide/follow"
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/scale"
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 	"github.com/slimfaas/slimfaas/scaler/internal/drain"
@@ -141,7 +142,7 @@ type Controller struct {
 	totals            Totals                 // belongs to the leader's goroutine
 	publishedTotals   atomic.Pointer[Totals] // as of the latest pass
 	jobs              jobDependencies
-	followerWarnings  atomic.Pointer[map[string][]string] // see FollowerWarnings
+	followerDecisions atomic.Pointer[map[string]follow.Decision] // see FollowerDecisions
 }
 
 // New returns a controller that is not leading yet.

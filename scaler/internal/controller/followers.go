@@ -46,9 +46,9 @@ type followersRecordInputs struct {
 
 func (g *followerGroup) isStopping() bool { return g.result != nil && g.isSleep }
 
-// FollowerWarnings returns what keeps followers from sleeping or waking, by namespace.
-func (c *Controller) FollowerWarnings() map[string][]string {
-	return *cmp.Or(c.followerWarnings.Load(), new(map[string][]string))
+// FollowerDecisions returns the latest decisions, by namespace. The caller must not change them.
+func (c *Controller) FollowerDecisions() map[string]follow.Decision {
+	return *cmp.Or(c.followerDecisions.Load(), new(map[string]follow.Decision))
 }
 
 // reconcileFollowers wakes and stops the followers, and sets those that each function's calls wait for. It returns the
@@ -81,7 +81,7 @@ func (t *leaderTerm) reconcileFollowers(
 		}
 	}
 	keepAwakeStage, _ := t.keepAwakeStage(now)
-	warnings := map[string][]string{}
+	decisions := map[string]follow.Decision{}
 	for name, namespace := range namespaces {
 		g := t.followers[name]
 		if g == nil {
@@ -97,10 +97,10 @@ func (t *leaderTerm) reconcileFollowers(
 			IsStopping:       g.isStopping(),
 		})
 		records = append(records, t.advanceFollowers(ctx, now, scaler, name, namespace))
-		warnings[name] = g.decision.Warnings
+		decisions[name] = g.decision
 		nextPassAt = earliestAfter(earliestAfter(nextPassAt, g.decision.ReevaluateAt, now), g.retryAt, now)
 	}
-	t.followerWarnings.Store(&warnings)
+	t.followerDecisions.Store(&decisions)
 	t.setAwaitedFollowers(now, workloads, functions)
 	return slices.DeleteFunc(records, func(r *wire.FunctionRecord) bool { return r == nil }), nextPassAt
 }
@@ -161,7 +161,7 @@ func (t *leaderTerm) advanceFollowers(
 	inputs := followersRecordInputs{namespace, d.Reason, g.isStopping()}
 	if g.failures >= minFollowerFailuresToReport && !errors.Is(g.err, orchestrator.ErrReplicaStopping) {
 		inputs.reason = "scaling the followers keeps failing: " + g.err.Error()
-		d.Warnings = append(d.Warnings, inputs.reason)
+		d.Warnings = append(d.Warnings, follow.Warning{Text: inputs.reason})
 	}
 	hasSameDecision := inputs.reason == g.published.reason && inputs.isStopping == g.published.isStopping
 	if inputs == g.published || (hasSameDecision && now.Sub(g.publishedAt) < followersPublishInterval) {

@@ -96,7 +96,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 	defer c.Workloads.StopTrackingWorkerChanges()
 	defer c.epoch.Store(0)
 	defer c.metrics.Store(nil)
-	defer c.followerWarnings.Store(nil)
+	defer c.followerDecisions.Store(nil)
 	c.Log.Info("publishing the function table", "epoch", t.epoch)
 
 	t.runLoop(ctx, workloadsChanged, poller)

@@ -7,15 +7,20 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
 	// endpointDelay is how long calls still wait once the last follower is ready. A Service refuses connections until
 	// kube-proxy has written its rules, which by default it does at most once a second.
 	endpointDelay = 2 * time.Second
+	// maxUnreadyDelay is how long after its change a follower without a ready pod delays the sleep. At zero replicas, a
+	// rollout counts as finished, so a tool that waits for it would report a broken release as a success.
+	maxUnreadyDelay = time.Hour
 	// maxAwaited limits the names in Decision.Awaited.
 	maxAwaited = 10
 )
@@ -41,6 +46,9 @@ type Follower struct {
 
 	// ChangedAt is when someone else last created it, changed its pod template or scaled it up from zero.
 	ChangedAt time.Time
+	// EditedAt is when its manifest last changed, by the API server's record. Unlike ChangedAt, it survives a restart of
+	// the scaler, but it also covers changes that start no pod, so it wakes nothing.
+	EditedAt time.Time
 	// StayAwakeReason says why its rollout must not be interrupted, or is empty.
 	StayAwakeReason string
 	// ResetWarning is set while something keeps undoing its sleep.
@@ -83,12 +91,21 @@ type Decision struct {
 	Wake, Sleep []*Follower
 	// Reason tells users why the followers run or sleep.
 	Reason   string
-	Warnings []string
+	Warnings []Warning
+	// Stopped is set if all followers are at zero and none is asleep, as after a restore from a backup of the sleep. It
+	// is one that a Service selects, as kubectl names it.
+	Stopped string
 	// ReevaluateAt is when the wait of calls may end, or zero.
 	ReevaluateAt time.Time
 
 	awaited []string
 	wokeAt  time.Time
+}
+
+// Warning says what keeps the followers of a namespace from sleeping or waking.
+type Warning struct {
+	Kind wire.WarningKind
+	Text string
 }
 
 // Awaited returns the followers for which a function's calls wait, given the time after which those calls fail. It
@@ -122,7 +139,8 @@ func (s *State) Decide(in Input) Decision {
 	for _, f := range in.Functions {
 		idleTimeout = max(idleTimeout, f.IdleTimeout)
 	}
-	d := Decision{Reason: s.reasonToRun(in, idleTimeout), Warnings: warnings(in)}
+	d := Decision{Reason: s.reasonToRun(in, idleTimeout), Warnings: warnings(in), Stopped: stoppedFollower(in.Followers)}
+	unready, unreadyUntil := lastChangedUnready(in.Followers)
 	isRunning := func(f *Follower) bool { return f.Replicas > 0 }
 	goesToSleep := false
 	switch {
@@ -134,6 +152,9 @@ func (s *State) Decide(in Input) Decision {
 		d.Reason = "the scale-down is delayed: " + in.ScaleDownBlocker
 	case in.Now.Before(s.firstSeenAt.Add(idleTimeout)): // a Job or a change may just have preceded that
 		d.Reason = "the leading scaler has only begun to watch the followers" + sleepsAt(s.firstSeenAt.Add(idleTimeout))
+	case in.Now.Before(unreadyUntil):
+		d.Reason = unready + " has no ready pod after a change" + sleepsAt(unreadyUntil)
+		d.Warnings = append(d.Warnings, Warning{Kind: wire.WarningKind_WARNING_KIND_FOLLOWER_UNREADY, Text: d.Reason})
 	default:
 		d.Reason = "the namespace's functions are asleep, and StatefulSets stop after the Deployments"
 		goesToSleep = true
@@ -183,14 +204,39 @@ func sleepsAt(at time.Time) string {
 	return "; they sleep at " + at.UTC().Format(time.RFC3339) + " unless a function wakes"
 }
 
-func warnings(in Input) (list []string) {
+// lastChangedUnready returns the follower without a ready pod that delays the sleep longest, and until when.
+func lastChangedUnready(followers []*Follower) (name string, until time.Time) {
+	for _, f := range followers {
+		end := slices.MaxFunc([]time.Time{f.ChangedAt, f.EditedAt}, time.Time.Compare).Add(maxUnreadyDelay)
+		if f.Replicas > 0 && f.ReadyReplicas == 0 && end.After(until) {
+			name, until = f.Name, end
+		}
+	}
+	return name, until
+}
+
+// stoppedFollower returns the value of Decision.Stopped.
+func stoppedFollower(followers []*Follower) string {
+	i := slices.IndexFunc(followers, func(f *Follower) bool { return f.HasService })
+	if i < 0 || slices.ContainsFunc(followers, func(f *Follower) bool { return f.Replicas > 0 || f.IsAsleep }) {
+		return ""
+	}
+	name, _, _ := strings.CutLast(followers[i].Name, ".")
+	return strings.ToLower(followers[i].Kind) + "/" + name
+}
+
+func warnings(in Input) (list []Warning) {
 	if len(in.Functions) == 0 {
-		list = append(list, fmt.Sprintf("it has %s, but never sleeps, because it has no function that could wake it; "+
+		text := fmt.Sprintf("it has %s, but never sleeps, because it has no function that could wake it; "+
 			`set %s: "true" on the workload that receives its requests`,
-			function.AnnotationSleepAll, function.AnnotationFunction))
+			function.AnnotationSleepAll, function.AnnotationFunction)
+		list = append(list, Warning{Text: text})
 	}
 	if i := slices.IndexFunc(in.Followers, func(f *Follower) bool { return f.ResetWarning != "" }); i >= 0 {
-		list = append(list, "its followers stay awake because of "+in.Followers[i].Name+": "+in.Followers[i].ResetWarning)
+		list = append(list, Warning{
+			Kind: wire.WarningKind_WARNING_KIND_FOLLOWER_RESET,
+			Text: in.Followers[i].Name + ": " + in.Followers[i].ResetWarning,
+		})
 	}
 	return list
 }
@@ -214,7 +260,7 @@ func (s *State) updateWait(in Input, isStopping bool) {
 	for _, f := range in.Followers {
 		isUnready := f.IsAsleep || (f.Replicas > 0 && (f.ReadyReplicas == 0 || isStopping))
 		if f.HasService && isUnready && len(unready) < maxAwaited {
-			unready = append(unready, "follower "+f.Name)
+			unready = append(unready, wire.AwaitedFollowerPrefix+f.Name)
 		}
 	}
 	if len(unready) > 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/decide/follow"
+	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
 const (
@@ -124,7 +125,7 @@ func TestWhatWakesFollowers(t *testing.T) {
 			t.Errorf("reason = %q, want one with %q", d.Reason, wantReason)
 		}
 		if want := len(f.Functions) == 0 || f.api.ResetWarning != ""; (len(d.Warnings) == 1) != want {
-			t.Errorf("%s: warnings = %q, want one: %t", wantReason, d.Warnings, want)
+			t.Errorf("%s: warnings = %v, want one: %t", wantReason, d.Warnings, want)
 		}
 	}
 }
@@ -142,6 +143,59 @@ func TestFollowersStayForTheLongestIdleTimeout(t *testing.T) {
 		f.Job = ""
 		f.expectActions(t, idleTimeout-time.Second, "within the timeout after "+event, "", "")
 		f.expectActions(t, time.Second, "at the timeout after "+event, "", "api consumer")
+	}
+}
+
+func TestUnreadyFollowerDelaysTheSleepForAnHour(t *testing.T) {
+	for event, happen := range map[string]func(*fixture){
+		"a change":                      func(f *fixture) { f.api.ChangedAt = f.Now },
+		"an edit before the new leader": func(f *fixture) { f.api.EditedAt, f.state = f.Now, follow.State{} },
+	} {
+		f := newFixture()
+		run(0, f.api)
+		happen(f)
+		if d := f.expectActions(t, 0, "at "+event, "", ""); len(d.Warnings) > 0 {
+			t.Errorf("at %s: warnings = %v, want none while there is another reason", event, d.Warnings)
+		}
+		d := f.expectActions(t, time.Hour-time.Second, "within an hour after "+event, "", "")
+		if len(d.Warnings) != 1 || d.Warnings[0].Kind != wire.WarningKind_WARNING_KIND_FOLLOWER_UNREADY ||
+			!strings.HasPrefix(d.Warnings[0].Text, "api has no ready pod") {
+			t.Errorf("after %s: warnings = %v, want one that api has no ready pod", event, d.Warnings)
+		}
+		f.expectActions(t, time.Second, "an hour after "+event, "", "api consumer")
+	}
+}
+
+func TestDelayEndsWithAReadyPodAndWakesNothing(t *testing.T) {
+	f := newFixture()
+	run(0, f.api)
+	f.api.EditedAt = f.Now
+	sleep(f.consumer)
+	f.expectActions(t, idleTimeout, "while api is not ready", "", "")
+	run(1, f.api)
+	f.expectActions(t, 0, "once it is ready", "", "api")
+	sleep(f.api)
+	f.expectActions(t, 0, "once it sleeps", "", "db")
+}
+
+func TestNamespaceWithOnlyStoppedFollowersIsReported(t *testing.T) {
+	db := &follow.Follower{Name: "db.v2.staging", Kind: "StatefulSet", HasService: true}
+	worker := &follow.Follower{Name: "worker.staging", Kind: "Deployment"}
+	for name, c := range map[string]struct {
+		followers []*follow.Follower
+		want      string
+	}{
+		"all stopped":   {[]*follow.Follower{worker, db}, "statefulset/db.v2"},
+		"no Service":    {[]*follow.Follower{worker}, ""},
+		"one is asleep": {[]*follow.Follower{db, {IsAsleep: true}}, ""},
+		"one runs":      {[]*follow.Follower{db, {Replicas: 1}}, ""},
+		"no followers":  {nil, ""},
+	} {
+		f := newFixture()
+		f.Followers = c.followers
+		if got := f.decideAfter(0).Stopped; got != c.want {
+			t.Errorf("%s: Stopped = %q, want %q", name, got, c.want)
+		}
 	}
 }
 
