@@ -261,9 +261,12 @@ func (cluster *clusterCache) removeAutoscaler(namespace, name string) []workload
 // affects.
 func (cluster *clusterCache) putService(s *corev1.Service) []*servicePort {
 	changed := cluster.removeService(s.Namespace, s.Name)
-	ports := candidatePorts(s)
-	if len(ports) == 0 {
+	if len(s.Spec.Selector) == 0 || s.Spec.Type == corev1.ServiceTypeExternalName {
 		return changed
+	}
+	ports := candidatePorts(s)
+	if len(ports) == 0 { // it still counts for isSelectedByService
+		ports = []*servicePort{{namespace: s.Namespace, name: s.Name, selector: s.Spec.Selector, rank: excludedRank}}
 	}
 	cluster.services[s.Namespace+"/"+s.Name] = ports
 	indexKey := serviceIndexKey(ports[0])
@@ -306,8 +309,19 @@ func serviceIndexKey(s *servicePort) string {
 	return s.namespace + "/" + label + "=" + s.selector[label]
 }
 
-// servicesOf returns the ports of the Services that select a workload's pods or name it, best first.
-func (cluster *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
+// servicesOf returns the candidate ports of the Services that select a workload's pods or name it, best first.
+func (cluster *clusterCache) servicesOf(o *workloadObject) []*servicePort {
+	ports := slices.DeleteFunc(cluster.allServicesOf(o), func(s *servicePort) bool { return s.rank == excludedRank })
+	sortByPreference(o.name, ports)
+	return ports
+}
+
+// isSelectedByService reports whether any Service may lead to a workload, even one without a TCP port.
+func (cluster *clusterCache) isSelectedByService(o *workloadObject) bool {
+	return len(cluster.allServicesOf(o)) > 0 || cluster.servicesForbidden[""]
+}
+
+func (cluster *clusterCache) allServicesOf(o *workloadObject) (ports []*servicePort) {
 	for label, value := range o.podLabels {
 		for _, s := range cluster.servicesByLabel[o.namespace+"/"+label+"="+value] {
 			if s.selects(o.podLabels) {
@@ -315,9 +329,7 @@ func (cluster *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort
 			}
 		}
 	}
-	ports = append(ports, cluster.routing.portHints(o)...)
-	sortByPreference(o.name, ports)
-	return ports
+	return append(ports, cluster.routing.portHints(o)...)
 }
 
 // portHintsFor returns the port hints for a workload's pods. o is nil if the workload is not known yet.

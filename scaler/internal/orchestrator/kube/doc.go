@@ -56,5 +56,5 @@
 // managedFields would make a user's server-side apply conflict while the function sleeps.
 //
 // A follower has no annotation from which its count could be read, so its record is saved before it is scaled down, and
-// is kept through unobserved changes.
+// is kept through unobserved changes. nextFollowerRecord has the rules for a 0 that someone else writes.
 package kube

@@ -125,7 +125,10 @@ func (v *clusterView) updateFollowers() {
 }
 
 func (cluster *clusterCache) buildFollower(o *workloadObject, sleeping *sleepTracker) *follow.Follower {
-	changes := cluster.replicaChanges[o.workloadRef]
+	// Someone else's 0 is no reset: it is either a copy of the sleep, or a wish that the scaler respects.
+	changes := slices.DeleteFunc(slices.Clone(cluster.replicaChanges[o.workloadRef]), func(c replicaChange) bool {
+		return c.newReplicas == 0 && c.manager != apiclient.UserAgent
+	})
 	f := &follow.Follower{
 		Name:          cluster.functionName(o.workloadRef),
 		Kind:          o.kind,
@@ -135,6 +138,7 @@ func (cluster *clusterCache) buildFollower(o *workloadObject, sleeping *sleepTra
 		HasService:    len(cluster.servicesOf(o)) > 0 || cluster.servicesForbidden[""],
 		Replicas:      o.replicas,
 		ChangedAt:     cmp.Or(o.templateChangedAt, o.createdAt),
+		EditedAt:      o.editedAt,
 		ResetWarning:  resetWarning(changes, time.Now()),
 	}
 	f.WakeReplicas, f.IsAsleep = sleeping.storedCount(o)
@@ -248,7 +252,7 @@ func (d *Driver) SleepFollowers(ctx context.Context, followers []*follow.Followe
 		return fmt.Errorf("store the replica counts: %w", err)
 	}
 	return d.forEachFollower(ctx, recorded, func(f *follow.Follower) error {
-		err := d.scaleFollower(ctx, f, 0, reason)
+		err := d.scaleFollower(ctx, f, reason, func(orchestrator.Workload, *workloadObject) int { return 0 })
 		if errors.Is(err, orchestrator.ErrRefused) || errors.Is(err, orchestrator.ErrNotFound) {
 			d.view.sleeping.forget(newRecordUIDs[f])
 		}
@@ -262,13 +266,21 @@ func (d *Driver) WakeFollowers(ctx context.Context, followers []*follow.Follower
 		if f.WakeReplicas == 0 {
 			return errRecordsNotLoaded
 		}
-		return d.scaleFollower(ctx, f, f.WakeReplicas, reason)
+		return d.scaleFollower(ctx, f, reason, func(_ orchestrator.Workload, o *workloadObject) int {
+			// An apply that switches it off need not change its revision.
+			if _, isAsleep := d.view.sleeping.storedCount(o); !isAsleep {
+				return o.replicas
+			}
+			return f.WakeReplicas
+		})
 	})
 }
 
-func (d *Driver) scaleFollower(ctx context.Context, f *follow.Follower, replicas int, reason string) error {
-	_, err := d.scaler.setReplicas(ctx, d.view.lookupFollower, f.Key, orchestrator.Revision(f.Revision), nil, reason,
-		func(orchestrator.Workload, *workloadObject) int { return replicas })
+func (d *Driver) scaleFollower(
+	ctx context.Context, f *follow.Follower, reason string, replicas func(orchestrator.Workload, *workloadObject) int,
+) error {
+	revision := orchestrator.Revision(f.Revision)
+	_, err := d.scaler.setReplicas(ctx, d.view.lookupFollower, f.Key, revision, nil, reason, replicas)
 	return err
 }
 

@@ -10,11 +10,14 @@ import (
 	"net/http/httptest"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
@@ -78,6 +81,28 @@ func TestWhichWorkloadsFollow(t *testing.T) {
 		}
 		if _, err := d.Wake(t.Context(), "web.ns", "", 1); !errors.Is(err, orchestrator.ErrNotFound) {
 			t.Errorf("%s: waking it as a function: %v, want %v", want, err, orchestrator.ErrNotFound)
+		}
+	}
+}
+
+func TestWhichOwnersControl(t *testing.T) {
+	t.Parallel()
+	application := metav1.OwnerReference{APIVersion: "app.k8s.io/v1beta1", Kind: "Application", Name: "shop"}
+	kafka := metav1.OwnerReference{APIVersion: "kafka.strimzi.io/v1beta2", Kind: "Kafka", Name: "bus", Controller: new(false)}
+	for _, c := range []struct {
+		owners []metav1.OwnerReference
+		want   string
+	}{
+		{[]metav1.OwnerReference{kafka}, "Kafka bus"},
+		{[]metav1.OwnerReference{application}, ""},
+		{[]metav1.OwnerReference{application, kafka}, "Kafka bus"},
+		{[]metav1.OwnerReference{{APIVersion: "core.oam.dev/v1beta1", Kind: "Application", Name: "a"}}, "Application a"},
+		{[]metav1.OwnerReference{{APIVersion: "v1", Kind: "ConfigMap", Name: "a"}}, ""},
+		{[]metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "Deployment", Name: "a"}}, ""},
+		{[]metav1.OwnerReference{{APIVersion: "v1", Kind: "ConfigMap", Name: "a", Controller: new(true)}}, "ConfigMap a"},
+	} {
+		if got := describeController(&metav1.ObjectMeta{OwnerReferences: c.owners}); got != c.want {
+			t.Errorf("describeController(%v) = %q, want %q", c.owners, got, c.want)
 		}
 	}
 }
@@ -254,6 +279,221 @@ func TestUndoneSleepsAreCounted(t *testing.T) {
 	}
 	if got := followersOf(d)[0]; !strings.Contains(got.ResetWarning, "keeps resetting") || got.ChangedAt.IsZero() {
 		t.Errorf("follower = %+v, want a ResetWarning and a ChangedAt", got)
+	}
+}
+
+// deployedFollower is the Deployment web as the API server stores it, and the leading driver that watches it.
+// TestHelm4DeploysToSleepingNamespace has the real API server and tools.
+type deployedFollower struct {
+	t      *testing.T
+	driver *Driver
+	object appsv1.Deployment
+	// isWatched is false while no scaler runs. stored is then what the ConfigMap holds.
+	isWatched bool
+	stored    []byte
+}
+
+func newDeployedFollower(t *testing.T, client *apiclient.Client) *deployedFollower {
+	f := &deployedFollower{t: t, driver: followingDriver(client), isWatched: true}
+	f.object.ObjectMeta = metav1.ObjectMeta{Namespace: "ns", Name: "web", UID: "0123456789", Generation: 1}
+	f.object.Spec.Replicas = new(int32(2))
+	f.object.Spec.Template.Labels = map[string]string{"app": "web"}
+	f.publish()
+	return f
+}
+
+func (f *deployedFollower) publish() {
+	if f.isWatched {
+		trimmed, _ := trimDeployment(f.object.DeepCopy())
+		f.driver.view.cacheAndPublish(objectFromDeployment(trimmed.(*appsv1.Deployment)))
+	}
+}
+
+// write sets the count. A change takes the field from its managers. An empty manager stands for the scale subresource.
+func (f *deployedFollower) write(manager string, operation metav1.ManagedFieldsOperationType, replicas int32) {
+	hasChanged := replicas != *f.object.Spec.Replicas
+	if hasChanged {
+		f.object.Generation++
+		f.object.Spec.Replicas = &replicas
+		for i := range f.object.ManagedFields {
+			f.object.ManagedFields[i].FieldsV1 = nil
+		}
+	}
+	entry := metav1.ManagedFieldsEntry{Manager: manager, Operation: operation}
+	if manager != "" && (hasChanged || operation == metav1.ManagedFieldsOperationApply) {
+		entry.FieldsV1 = metav1.NewFieldsV1(`{"f:spec":{"f:replicas":{}}}`)
+	}
+	f.object.ManagedFields = append(f.object.ManagedFields, entry)
+}
+
+func (f *deployedFollower) scaleAsScaler(replicas int) {
+	_, o, _ := f.driver.view.lookupFollower("ns/Deployment/web")
+	if replicas == 0 {
+		f.driver.view.rememberScaledToZero(o)
+	}
+	f.driver.view.cacheScaleResult(o, replicas, "")
+	f.write("", metav1.ManagedFieldsOperationUpdate, int32(replicas))
+}
+
+// play runs steps, which are separated by commas.
+func (f *deployedFollower) play(steps string) {
+	f.t.Helper()
+	for step := range strings.SplitSeq(steps, ", ") {
+		action, argument, _ := strings.Cut(step, " ")
+		replicas, _ := strconv.ParseInt(argument, 10, 32)
+		view := f.driver.view
+		switch action {
+		case "sleep":
+			f.scaleAsScaler(0)
+		case "wake":
+			if count := followersOf(f.driver)[0].WakeReplicas; count > 0 {
+				f.scaleAsScaler(count)
+			}
+		case "wait":
+			duration, _ := time.ParseDuration(argument)
+			time.Sleep(duration)
+			if f.isWatched {
+				view.sweepSleepRecords()
+			}
+		case "scale":
+			f.write("", metav1.ManagedFieldsOperationUpdate, int32(replicas))
+		case "helm", "kustomize-controller":
+			f.write(action, metav1.ManagedFieldsOperationApply, int32(replicas))
+		case "kubectl", "argocd-controller":
+			f.object.Generation++
+			f.object.Annotations = map[string]string{
+				corev1.LastAppliedConfigAnnotation: `{"spec": {"replicas": ` + argument + `}}`,
+			}
+			f.write(action, metav1.ManagedFieldsOperationUpdate, int32(replicas))
+		case "service": // without a port, as a headless one may be
+			view.cluster.putService(&corev1.Service{
+				ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "web"},
+				Spec:       corev1.ServiceSpec{Selector: f.object.Spec.Template.Labels},
+			})
+		case "no-service":
+			view.cluster.removeService("ns", "web")
+		case "stop":
+			f.stored, _ = json.Marshal(view.sleeping.snapshot())
+			f.isWatched = false
+		case "stop-old-release":
+			f.stored = fmt.Appendf(nil, `{"0123456789": {"namespace":"ns","kind":"Deployment","name":"web",`+
+				`"generation":%d,"replicas":2,"follower":true}}`, f.object.Generation)
+			f.isWatched = false
+		case "start":
+			var stored sleepRecords
+			if err := json.Unmarshal(f.stored, &stored); err != nil {
+				f.t.Fatal(err)
+			}
+			f.driver, f.isWatched = followingDriver(nil), true
+			f.publish()
+			f.driver.view.mergeSleepRecords(stored)
+			f.driver.view.sweepSleepRecords()
+		case "stand-by":
+			view.setLeading(false)
+		case "lead":
+			view.mergeSleepRecords(nil)
+		default:
+			f.t.Fatalf("unknown step %q", step)
+		}
+		f.publish()
+	}
+}
+
+func TestWhichZeroSwitchesAFollowerOff(t *testing.T) {
+	t.Parallel()
+	for steps, wantReplicas := range map[string]int32{
+		// After a wake
+		"sleep, wake, argocd-controller 0":                                         2,
+		"sleep, wake, wait 119s, kustomize-controller 0":                           2,
+		"sleep, scale 3, argocd-controller 0":                                      3,
+		"sleep, wake, wait 2m, argocd-controller 0":                                0,
+		"sleep, wake, wait 1m, scale 3, wait 1m, argocd-controller 0":              0,
+		"sleep, wake, argocd-controller 0, wake, argocd-controller 0":              0,
+		"sleep, wake, argocd-controller 0, wake, sleep, wake, argocd-controller 0": 2,
+		"sleep, wake, argocd-controller 0, wait 8h, wake, argocd-controller 0":     2,
+		"argocd-controller 2, sleep, wake, scale 0":                                0,
+		"service, sleep, wake, helm 0":                                             0,
+		"service, sleep, wake, kubectl 0":                                          0,
+		"sleep, wake, stop, start, argocd-controller 0":                            2,
+		"sleep, wake, stop, argocd-controller 0, wait 1h, start":                   2,
+		"sleep, wake, stop, scale 0, start":                                        0,
+		"sleep, wake, stop, wait 2m, start, argocd-controller 0":                   0,
+		"sleep, wake, stand-by, wait 1h, argocd-controller 0, lead":                0,
+		"sleep, stand-by, scale 2, wait 1h, argocd-controller 0, lead":             0,
+		// During the sleep
+		"helm 2, sleep":                                             2,
+		"helm 2, sleep, helm 0":                                     0,
+		"kubectl 2, sleep, kubectl 0":                               0,
+		"sleep, kubectl 0":                                          0,
+		"sleep, stop, helm 0, start":                                0,
+		"sleep, stop, kubectl 0, start":                             0,
+		"sleep, scale 0":                                            2,
+		"kubectl 0, scale 2, sleep":                                 2,
+		"kubectl 0, scale 2, sleep, kubectl 0":                      2,
+		"kubectl 0, scale 2, sleep, helm 0":                         0,
+		"service, sleep, helm 0":                                    2,
+		"service, sleep, kubectl 0":                                 2,
+		"service, sleep, helm 0, kubectl 0, no-service":             2,
+		"sleep, service, helm 0":                                    2,
+		"sleep, argocd-controller 0":                                2,
+		"sleep, kustomize-controller 0":                             2,
+		"kustomize-controller 2, sleep, helm 0":                     2,
+		"sleep, stop-old-release, start":                            2,
+		"sleep, kubectl 0, stop-old-release, start":                 2,
+		"sleep, stop-old-release, start, kubectl 0":                 0,
+		"sleep, stop-old-release, start, wake, argocd-controller 0": 2,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newDeployedFollower(t, nil)
+			f.play(steps + ", wake")
+			if got := *f.object.Spec.Replicas; got != wantReplicas {
+				t.Errorf("%s: %d replicas after the next wake, want %d", steps, got, wantReplicas)
+			}
+		})
+	}
+}
+
+func TestRecordOfWokenFollowerExpires(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newDeployedFollower(t, nil)
+		f.play("sleep, wake")
+		wokeAt, sleeping := time.Now(), f.driver.view.sleeping
+		if got := (<-sleeping.nextExpiry()).Sub(wokeAt); got != copiedZeroWindow {
+			t.Errorf("the record expires after %v, want %v", got, copiedZeroWindow)
+		}
+		f.driver.view.sweepSleepRecords()
+		if got := sleeping.snapshot(); len(got) > 0 || sleeping.nextExpiry() != nil {
+			t.Errorf("records = %v, want none, and no expiry", got)
+		}
+	})
+}
+
+func TestSwitchOffOvertakesAWake(t *testing.T) {
+	t.Parallel()
+	client, patches := patchRecorder(t, "nothing")
+	f := newDeployedFollower(t, client)
+	f.play("sleep")
+	decided := followersOf(f.driver)
+	f.play("helm 0")
+	if err := f.driver.WakeFollowers(t.Context(), decided, "a call"); err != nil || len(patches()) > 0 {
+		t.Errorf("WakeFollowers() = %v with the patches %q, want neither", err, patches())
+	}
+}
+
+func TestResetWarningNamesWhoUndoesTheSleep(t *testing.T) {
+	t.Parallel()
+	for round, want := range map[string]string{
+		"sleep, wake, argocd-controller 0, wake": "",
+		"sleep, argocd-controller 2":             `(field manager "argocd-controller") keeps resetting its replicas to 2`,
+	} {
+		f := newDeployedFollower(t, nil)
+		for range minResetsForWarning {
+			f.play(round)
+		}
+		if got := followersOf(f.driver)[0].ResetWarning; !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: ResetWarning = %q, want %q", round, got, want)
+		}
 	}
 }
 

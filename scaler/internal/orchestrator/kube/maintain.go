@@ -115,6 +115,7 @@ func (m *maintainer) run(ctx context.Context, mustStayAtZero func(name, namespac
 		select {
 		case <-ctx.Done():
 		case <-m.sleeping.changed:
+		case <-m.sleeping.nextExpiry():
 		case <-retryTimer:
 		case <-repeatTicker.C:
 			m.view.repeatWarnings()

@@ -176,24 +176,24 @@ type servicePort struct {
 
 // candidatePorts returns the ports of a Service that may lead to the application.
 func candidatePorts(s *corev1.Service) (candidates []*servicePort) {
-	if len(s.Spec.Selector) == 0 || s.Spec.Type == corev1.ServiceTypeExternalName {
-		return nil
-	}
 	for _, p := range s.Spec.Ports {
-		if rank := portRank(p); rank >= 0 {
+		if rank := portRank(p); rank != excludedRank {
 			candidates = append(candidates, &servicePort{s.Namespace, s.Name, s.Spec.Selector, p, rank})
 		}
 	}
 	return candidates
 }
 
-// portRank ranks a Service port: the lower the rank, the more likely it is the application's. A negative rank
-// excludes the port. Functions are called without TLS, so HTTPS ports rank after HTTP ports.
+// excludedRank is the rank of a port that cannot be the application's.
+const excludedRank = -1
+
+// portRank ranks a Service port: the lower the rank, the more likely it is the application's. Functions are called
+// without TLS, so HTTPS ports rank after HTTP ports.
 func portRank(p corev1.ServicePort) int {
 	isHTTPS := strings.HasPrefix(p.Name, "https") || p.Port == 443
 	switch {
 	case tcpPortNumber(p.Protocol, p.Port) == 0 || slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name):
-		return -1
+		return excludedRank
 	case !isHTTPS && (p.Name == "http" || p.Name == "web"):
 		return 0
 	case !isHTTPS && strings.HasPrefix(p.Name, "http"):

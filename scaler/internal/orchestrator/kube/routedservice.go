@@ -266,7 +266,7 @@ func (r *serviceRouting) storedPort(s *routedService, portName string) (int, *di
 func (r *serviceRouting) portHints(o *workloadObject) (hints []*servicePort) {
 	for _, s := range r.byTarget[objectName{o.namespace, o.name}] {
 		for _, p := range s.ports {
-			if rank := portRank(p); rank >= 0 && s.refusal == "" {
+			if rank := portRank(p); rank != excludedRank && s.refusal == "" {
 				hints = append(hints, &servicePort{namespace: s.namespace, name: s.name, port: p, rank: rank})
 			}
 		}

@@ -1,9 +1,11 @@
 package kube
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"sync"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -11,6 +13,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
+
+// copiedZeroWindow is how long a follower's record outlasts its wake. A GitOps tool that ignores spec.replicas reads
+// all counts before it applies anything, so it can write the 0 of the sleep to a follower that has woken since.
+const copiedZeroWindow = 2 * time.Minute
 
 // sleepRecord records that SlimFaas scaled a workload to zero and that nothing has scaled it since. If the
 // workload stops being a function or follower, the scaler uses the record to start it again.
@@ -26,12 +32,54 @@ type sleepRecord struct {
 	Replicas int `json:"replicas"`
 	// IsFollower means that Replicas is the count that the workload had, and that nothing else could bring it back.
 	IsFollower bool `json:"follower,omitempty"`
+
+	// The other fields are only for followers.
+
+	// WokeAt is when it was scaled up again, in Unix milliseconds, or zero while it sleeps.
+	WokeAt int64 `json:"wokeAt,omitempty"`
+	// CopiedAt is when a GitOps tool undid that wake. If it also undoes the wake that this causes, the 0 is from Git.
+	CopiedAt int64 `json:"copiedAt,omitempty"`
+	// OffByServerApply and OffByClientApply mean that an apply of 0 of that kind would switch it off. Only a change may
+	// do that, so each is false if the workload already showed such an apply when it was last seen.
+	OffByServerApply bool `json:"offByServer,omitempty"`
+	OffByClientApply bool `json:"offByClient,omitempty"`
 }
 
 // sleepRecords are keyed by the UID of the workload.
 type sleepRecords map[string]sleepRecord
 
 func (r sleepRecord) ref() workloadRef { return workloadRef{r.Namespace, r.Kind, r.Name} }
+
+func (r sleepRecord) expiresAt() time.Time { return time.UnixMilli(r.WokeAt).Add(copiedZeroWindow) }
+
+// canSwitchOff reports whether a 0 that is applied to a sleeping follower can be taken for its owner's wish. It may
+// also be a copy of the live count, as in an export, and a database must never stay down by mistake.
+func (cluster *clusterCache) canSwitchOff(o *workloadObject) bool {
+	return !o.replicasOwnership.isGitOps && !cluster.isSelectedByService(o)
+}
+
+// nextFollowerRecord returns the record of a follower whose state is now o. ok is false if the record has ended.
+func nextFollowerRecord(r sleepRecord, o *workloadObject, canSwitchOff bool, now time.Time) (_ sleepRecord, ok bool) {
+	ownership := o.replicasOwnership
+	r.Generation = o.generation
+	switch {
+	case o.replicas > 0:
+		r.Replicas = o.replicas
+		r.WokeAt = cmp.Or(r.WokeAt, now.UnixMilli())
+		return r, now.Sub(time.UnixMilli(r.CopiedAt)) >= copiedZeroWindow
+	case r.WokeAt != 0:
+		r.WokeAt = 0
+		r.CopiedAt = now.UnixMilli()
+		return r, isGitOpsManager(ownership.manager)
+	case canSwitchOff && r.OffByServerApply && ownership.isAppliedOnServer,
+		canSwitchOff && r.OffByClientApply && ownership.isLastAppliedZero():
+		return r, false
+	}
+	// Any other change keeps the record, because a needless start does less harm than a database that stays at zero.
+	r.OffByServerApply = canSwitchOff && !ownership.isAppliedOnServer
+	r.OffByClientApply = canSwitchOff && !ownership.isLastAppliedZero()
+	return r, true
+}
 
 // wakeReplicaCount returns the number of replicas to start a sleeping workload with. It returns fallback for
 // a workload that is no longer a function and has no active minimum.
@@ -90,6 +138,9 @@ func (t *sleepTracker) remember(cluster *clusterCache, o *workloadObject) (isNew
 	}
 	if !record.IsFollower {
 		record.Replicas = wakeReplicaCount(o, 1)
+	} else if cluster.canSwitchOff(o) {
+		record.OffByServerApply = true // the scale-down takes spec.replicas from its managers
+		record.OffByClientApply = !o.replicasOwnership.isLastAppliedZero()
 	}
 	t.records[o.uid] = record
 	t.updateLocked(cluster, o.workloadRef)
@@ -120,11 +171,29 @@ func (t *sleepTracker) storedCount(o *workloadObject) (replicas int, isAsleep bo
 	return record.Replicas, ok
 }
 
-// markUnloaded notes that another leader may change the stored records.
+// nextExpiry returns a channel that receives when sweep can drop the record of a follower that has woken, or nil.
+func (t *sleepTracker) nextExpiry() <-chan time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var first time.Time
+	for _, record := range t.records {
+		if record.WokeAt != 0 && (first.IsZero() || record.expiresAt().Before(first)) {
+			first = record.expiresAt()
+		}
+	}
+	if first.IsZero() {
+		return nil
+	}
+	return time.After(time.Until(first))
+}
+
+// markUnloaded notes that another leader may change the stored records. Only the leader calls sweep, so no other scaler
+// may keep the records that expire.
 func (t *sleepTracker) markUnloaded() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.isLoaded = false
+	maps.DeleteFunc(t.records, func(_ string, record sleepRecord) bool { return record.WokeAt != 0 })
 }
 
 // merge adds the stored records to those in memory. cluster is nil if no watch is running.
@@ -163,9 +232,11 @@ func (t *sleepTracker) updateLocked(cluster *clusterCache, r workloadRef) {
 	t.changed.Send()
 	switch {
 	case o.generation < record.Generation: // the watch has not shown the scale to zero yet
-	case o.replicas == 0 && record.IsFollower: // a needless start does less harm than a database that stays at zero
-		record.Generation = o.generation
-		t.records[o.uid] = record
+	case record.IsFollower && (o.replicas == 0 || t.isLoaded):
+		t.records[o.uid], ok = nextFollowerRecord(record, o, cluster.canSwitchOff(o), time.Now())
+		if !ok {
+			delete(t.records, o.uid)
+		}
 	case o.replicas > 0, o.autoscalerSetting() == autoscalerExternal:
 		delete(t.records, o.uid)
 	case o.generation > record.Generation+1:
@@ -185,7 +256,8 @@ func (t *sleepTracker) updateLocked(cluster *clusterCache, r workloadRef) {
 }
 
 // sweep returns the sleeping workloads that are neither functions nor followers, each with the replica count to
-// restore. It also drops the records of deleted workloads.
+// restore. It also drops the records of deleted workloads, and those that have expired. Nothing else lets a record
+// expire, so a 0 that a GitOps tool wrote while no scaler was watching counts as a copy.
 func (t *sleepTracker) sweep(cluster *clusterCache) map[*workloadObject]int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -194,6 +266,8 @@ func (t *sleepTracker) sweep(cluster *clusterCache) map[*workloadObject]int {
 		o := cluster.workloads[record.ref()]
 		switch {
 		case o == nil || o.uid != uid:
+			delete(t.records, uid)
+		case record.WokeAt != 0 && !time.Now().Before(record.expiresAt()):
 			delete(t.records, uid)
 		case function.IsFunction(o.annotations), cluster.isFollower(o):
 		case o.replicas == 0 && o.generation == record.Generation:

@@ -30,7 +30,7 @@ func trimDeployment(object any) (any, error) {
 			UpdatedReplicas: d.Status.UpdatedReplicas,
 			Conditions:      trimDeploymentConditions(d.Status.Conditions),
 		}
-		trimWorkloadMeta(&d.ObjectMeta, d.Spec.Template.Annotations)
+		trimWorkloadMeta(&d.ObjectMeta)
 		return d, nil
 	}
 	return apiclient.TrimMeta(object)
@@ -57,7 +57,7 @@ func trimStatefulSet(object any) (any, error) {
 			UpdateStrategy:                       s.Spec.UpdateStrategy,
 		}
 		s.Status = appsv1.StatefulSetStatus{UpdateRevision: s.Status.UpdateRevision}
-		trimWorkloadMeta(&s.ObjectMeta, s.Spec.Template.Annotations)
+		trimWorkloadMeta(&s.ObjectMeta)
 		return s, nil
 	}
 	return apiclient.TrimMeta(object)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/apiclient"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator/kube/events"
 	"github.com/slimfaas/slimfaas/shared/util/notify"
 )
@@ -86,9 +87,15 @@ func (v *clusterView) cacheScaleResult(o *workloadObject, replicas int, resource
 	scaled.replicas = replicas
 	scaled.resourceVersion = resourceVersion
 	scaled.generation = o.generation + 1
+	// A change takes the field from its other managers.
+	scaled.replicasOwnership.manager = apiclient.UserAgent
+	scaled.replicasOwnership.isAppliedOnServer = false
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.cluster.putObject(&scaled)
+	// If the watch was faster, it may also have shown a later apply that left the generation as it is.
+	if cached := v.cluster.workloads[o.workloadRef]; cached == nil || cached.revision() != scaled.revision() {
+		v.cluster.putObject(&scaled)
+	}
 	v.cluster.attributeChangeToScaler(o.workloadRef, scaled.generation)
 	if v.feed != nil {
 		v.publishWorkloads([]workloadRef{o.workloadRef})

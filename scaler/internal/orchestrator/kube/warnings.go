@@ -1,8 +1,6 @@
 package kube
 
 import (
-	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,84 +29,6 @@ type replicaChange struct {
 	generation               int64
 	oldReplicas, newReplicas int
 	manager                  string // the field manager that made it, or empty if unknown
-}
-
-// replicasOwnership describes who sets the replicas of a workload, as far as its metadata shows.
-type replicasOwnership struct {
-	manager         string // a field manager of spec.replicas; Kubernetes records none after a scale to 0
-	isSetInManifest bool   // the manifest that was last applied sets spec.replicas
-	isArgoCD        bool   // Argo CD applies the manifest
-}
-
-// replicasOnlyFieldSet replaces the field set of a cached managedFields entry, to save memory.
-const replicasOnlyFieldSet = `{"f:spec":{"f:replicas":{}}}`
-
-// replicasFieldOwners returns the entries that own spec.replicas, reduced to that field.
-func replicasFieldOwners(entries []metav1.ManagedFieldsEntry) (kept []metav1.ManagedFieldsEntry) {
-	for i := range entries {
-		entry := &entries[i]
-		var fields struct {
-			Spec struct {
-				Replicas *struct{} `json:"f:replicas"`
-			} `json:"f:spec"`
-		}
-		if entry.FieldsV1 == nil || json.Unmarshal(entry.FieldsV1.GetRawBytes(), &fields) != nil ||
-			fields.Spec.Replicas == nil {
-			continue
-		}
-		kept = append(kept, metav1.ManagedFieldsEntry{
-			Manager:     entry.Manager,
-			Operation:   entry.Operation,
-			Subresource: entry.Subresource,
-			FieldsV1:    metav1.NewFieldsV1(replicasOnlyFieldSet),
-		})
-	}
-	return kept
-}
-
-// lastAppliedHasReplicas reports whether the manifest of the last client-side kubectl apply set the replicas.
-func lastAppliedHasReplicas(annotations map[string]string) bool {
-	var manifest struct {
-		Spec struct {
-			Replicas *int `json:"Replicas"`
-		} `json:"Spec"`
-	}
-	err := json.Unmarshal([]byte(annotations[corev1.LastAppliedConfigAnnotation]), &manifest)
-	return err == nil && manifest.Spec.Replicas != nil
-}
-
-// trimWorkloadMeta drops a workload's metadata, except for the annotations that concern SlimFaas. If the
-// workload is a function, it also keeps what readReplicasOwnership needs.
-func trimWorkloadMeta(meta *metav1.ObjectMeta, templateAnnotations map[string]string) {
-	annotations, managedFields := apiclient.RelevantAnnotations(meta.Annotations, nil), meta.ManagedFields
-	meta.Labels = nil
-	meta.ManagedFields = nil
-	if function.IsFunction(apiclient.RelevantAnnotations(annotations, templateAnnotations)) {
-		meta.ManagedFields = replicasFieldOwners(managedFields)
-		if isAppliedByArgoCD(managedFields) {
-			meta.ManagedFields = append(meta.ManagedFields, metav1.ManagedFieldsEntry{Manager: argoCDManager})
-		}
-		if lastAppliedHasReplicas(meta.Annotations) {
-			annotations[corev1.LastAppliedConfigAnnotation] = `{"spec":{"replicas":0}}`
-		}
-	}
-	meta.Annotations = annotations
-}
-
-func readReplicasOwnership(meta *metav1.ObjectMeta) replicasOwnership {
-	ownership := replicasOwnership{
-		isSetInManifest: lastAppliedHasReplicas(meta.Annotations),
-		isArgoCD:        isAppliedByArgoCD(meta.ManagedFields),
-	}
-	managers := replicasFieldOwners(meta.ManagedFields)
-	for i := range managers {
-		entry := &managers[i]
-		ownership.manager = cmp.Or(ownership.manager, entry.Manager)
-		if entry.Operation == metav1.ManagedFieldsOperationApply && entry.Subresource == "" {
-			ownership.isSetInManifest = true
-		}
-	}
-	return ownership
 }
 
 // recordReplicaChange remembers who changed the replicas of a function or follower.
@@ -178,10 +98,10 @@ func (cluster *clusterCache) scalingWarnings(o *workloadObject, services []*serv
 	for _, name := range slices.Compact(serviceNames) {
 		warnings = append(warnings, function.ServiceWarning(name))
 	}
-	// If Argo CD is told to ignore the field, it applies the current number. Only a reset shows that it is not.
+	// If a GitOps tool is told to ignore the field, it applies the current number. Only a reset shows that it is not.
 	resetCount, _ := countResets(cluster.replicaChanges[o.workloadRef], time.Now())
-	mayBeIgnored := o.replicasOwnership.isArgoCD && resetCount == 0
-	if o.replicasOwnership.isSetInManifest && !mayBeIgnored {
+	mayBeIgnored := o.replicasOwnership.isGitOps && resetCount == 0
+	if o.replicasOwnership.isSetInManifest() && !mayBeIgnored {
 		warnings = append(warnings, function.ReplicasWarning)
 	}
 	if hpa := cluster.autoscalerByTarget[o.workloadRef]; hpa != nil && hpa.isManagedByKEDA {

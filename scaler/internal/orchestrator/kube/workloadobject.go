@@ -35,7 +35,8 @@ type workloadObject struct {
 	replicas        int
 	annotations     map[string]string
 	createdAt       time.Time
-	controller      string // the kind and name of its controlling owner, or empty
+	editedAt        time.Time // see lastEditTime
+	controller      string    // see describeController
 	// progressDeadline is 0 if the workload has none.
 	progressDeadline  time.Duration
 	startsPodsInOrder bool // true for a StatefulSet with the OrderedReady policy
@@ -96,6 +97,7 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		replicas:          replicasOrDefault(d.Spec.Replicas),
 		annotations:       apiclient.RelevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
 		createdAt:         d.CreationTimestamp.Time,
+		editedAt:          lastEditTime(&d.ObjectMeta),
 		controller:        describeController(d),
 		podCreateError:    deploymentPodCreateError(d),
 		resourceRequests:  resourceRequestsOf(&d.Spec.Template.Spec),
@@ -115,9 +117,19 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 	return o
 }
 
+// describeController returns the kind and name of the owner through which an operator manages a workload, or "". That
+// is its controller or any custom resource, because operators such as Strimzi do not set "controller: true". An
+// Application of app.k8s.io only groups objects.
 func describeController(object metav1.Object) string {
-	if owner := metav1.GetControllerOfNoCopy(object); owner != nil {
-		return owner.Kind + " " + owner.Name
+	for _, owner := range object.GetOwnerReferences() {
+		group, _, _ := strings.Cut(owner.APIVersion, "/")
+		if group == "app.k8s.io" && owner.Kind == "Application" {
+			continue
+		}
+		isCustom := strings.Contains(group, ".") // which Kubernetes requires of a custom resource's group
+		if isCustom || (owner.Controller != nil && *owner.Controller) {
+			return owner.Kind + " " + owner.Name
+		}
 	}
 	return ""
 }
@@ -145,6 +157,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		replicas:          replicasOrDefault(s.Spec.Replicas),
 		annotations:       apiclient.RelevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
 		createdAt:         s.CreationTimestamp.Time,
+		editedAt:          lastEditTime(&s.ObjectMeta),
 		controller:        describeController(s),
 		resourceRequests:  resourceRequestsOf(&s.Spec.Template.Spec),
 		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,

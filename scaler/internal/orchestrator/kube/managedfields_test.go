@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-func TestReplicasAppliedByArgoCDAreReportedOnlyAfterReset(t *testing.T) {
+func TestReplicasAppliedByGitOpsAreReportedOnlyAfterReset(t *testing.T) {
 	t.Parallel()
 	sleep := replicaChange{observedAt: time.Now(), oldReplicas: 1, manager: apiclient.UserAgent}
 	reset := replicaChange{observedAt: time.Now(), newReplicas: 1, manager: "argocd-controller"}
@@ -24,6 +24,8 @@ func TestReplicasAppliedByArgoCDAreReportedOnlyAfterReset(t *testing.T) {
 		{"kubectl-client-side-apply", nil, true},
 		{"argocd-controller", []replicaChange{sleep}, false},
 		{"argocd-controller", []replicaChange{sleep, reset}, true},
+		{"kustomize-controller", []replicaChange{sleep}, false},
+		{"kustomize-controller", []replicaChange{sleep, reset}, true},
 	}
 	for _, tt := range tests {
 		meta := metav1.ObjectMeta{
@@ -33,13 +35,33 @@ func TestReplicasAppliedByArgoCDAreReportedOnlyAfterReset(t *testing.T) {
 			},
 			ManagedFields: []metav1.ManagedFieldsEntry{{Manager: tt.manager}},
 		}
-		trimWorkloadMeta(&meta, nil)
+		trimWorkloadMeta(&meta)
 		o := &workloadObject{replicasOwnership: readReplicasOwnership(&meta)}
 		cluster := newClusterCache("ns")
 		cluster.replicaChanges[o.workloadRef] = tt.changes
 		if got := cluster.scalingWarnings(o, nil); slices.Contains(got, function.ReplicasWarning) != tt.want {
 			t.Errorf("scalingWarnings() for %s after %d changes = %q, want a warning: %t",
 				tt.manager, len(tt.changes), got, tt.want)
+		}
+	}
+}
+
+func TestOnlyManagersOfTheTemplateEdit(t *testing.T) {
+	t.Parallel()
+	deployedAt := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
+	entry := func(after time.Duration, fields string) metav1.ManagedFieldsEntry {
+		return metav1.ManagedFieldsEntry{Time: new(metav1.NewTime(deployedAt.Add(after))), FieldsV1: metav1.NewFieldsV1(fields)}
+	}
+	meta := metav1.ObjectMeta{ManagedFields: []metav1.ManagedFieldsEntry{
+		entry(0, `{"f:spec":{"f:template":{"f:spec":{}}}}`),
+		entry(-time.Hour, `{"f:spec":{"f:replicas":{},"f:template":{"f:metadata":{}}}}`),
+		entry(time.Hour, `{"f:spec":{"f:replicas":{}}}`),
+		entry(time.Hour, `{"f:status":{"f:replicas":{}}}`),
+	}}
+	for range 2 { // an informer may trim an object again
+		trimWorkloadMeta(&meta)
+		if got := lastEditTime(&meta); !got.Equal(deployedAt) {
+			t.Errorf("lastEditTime() = %v, want %v", got, deployedAt)
 		}
 	}
 }
