@@ -96,7 +96,7 @@ func TestDiagnose(t *testing.T) {
 			in.Processes[scalerIndex].Status.ConfigWarnings.Warnings = []*wire.ConfigWarning{
 				{Namespace: "staging", Kind: wire.WarningKind_WARNING_KIND_FOLLOWER_RESET},
 			}
-		}, "follower-reset", "", "sleeping-namespaces.md#gitops"},
+		}, "follower-reset", "", "docs/guides/sleeping-namespaces.md#gitops"},
 		"follower is not ready": {func(in *Installation) {
 			in.Processes[scalerIndex].Status.ConfigWarnings.Warnings = []*wire.ConfigWarning{
 				{Namespace: "staging", Kind: wire.WarningKind_WARNING_KIND_FOLLOWER_UNREADY},

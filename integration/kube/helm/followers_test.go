@@ -23,8 +23,13 @@ const (
 		`'jsonpath={range .items[*]}{.metadata.name}={.spec.replicas} {end}'`
 )
 
-// crashingFollower can be called, but exits at every start.
+// crashingFollower can be called, but exits at every start while its ConfigMap has the mode once.
 const crashingFollower = `
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: broken}
+data: {MODE: once}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: broken}
@@ -33,7 +38,12 @@ spec:
   template:
     metadata: {labels: {app: broken}}
     spec:
-      containers: [{name: app, image: slimfaas/tier:dev, args: [once], readinessProbe: {tcpSocket: {port: 8080}}}]
+      containers:
+        - name: app
+          image: slimfaas/tier:dev
+          args: [$(MODE)]
+          envFrom: [{configMapRef: {name: broken}}]
+          readinessProbe: {tcpSocket: {port: 8080}}
 ---
 apiVersion: v1
 kind: Service
@@ -88,8 +98,9 @@ func (op *operator) leadingScaler() string {
 	return regexp.MustCompile(`^slimfaas-scaler-[a-z0-9]+-[a-z0-9]{5}`).FindString(holder)
 }
 
-// killLeaderOnceScaledDown sends SIGKILL to the leading scaler as soon as a Deployment of blog is at zero.
-func (op *operator) killLeaderOnceScaledDown(deployment string) {
+// killLeaderOnceScaledDown sends SIGKILL to the leading scaler as soon as a Deployment of blog is at zero. It
+// runs a command meanwhile.
+func (op *operator) killLeaderOnceScaledDown(deployment, command string) {
 	op.t.Helper()
 	_, containerID, _ := strings.Cut(op.runShell(kubectlSystem+"get pod "+op.leadingScaler()+
 		" -o 'jsonpath={.status.containerStatuses[0].containerID}'"), "://")
@@ -97,7 +108,8 @@ func (op *operator) killLeaderOnceScaledDown(deployment string) {
 	for _, file := range files {
 		// A process that has exited since has no file.
 		if cgroups, _ := os.ReadFile(file); containerID != "" && strings.Contains(string(cgroups), containerID) {
-			op.runShell(kubectlBlog + "wait --for=jsonpath={.spec.replicas}=0 --timeout=2m deployment/" + deployment +
+			op.runShell(command + " & " +
+				kubectlBlog + "wait --for=jsonpath={.spec.replicas}=0 --timeout=2m deployment/" + deployment +
 				"; kill -KILL " + filepath.Base(filepath.Dir(file)))
 			return
 		}
@@ -143,7 +155,7 @@ func TestHelmNamespaceSleepsAndReturns(t *testing.T) {
 
 	t.Log("the scaler is killed during a scale-down")
 	a.visit(awake)
-	a.killLeaderOnceScaledDown("backend")
+	a.killLeaderOnceScaledDown("backend", "true")
 	a.waitUntilAsleep()
 	a.visit(awake)
 
@@ -165,7 +177,14 @@ func TestHelmNamespaceSleepsAndReturns(t *testing.T) {
 	a.writeFile("broken.yaml", crashingFollower)
 	a.runShell(kubectlBlog + "apply -f broken.yaml; " +
 		kubectlBlog + `annotate deployment frontend SlimFaas/Configuration='{"DefaultSync":{"HttpTimeout":80}}'`)
+	const unreadyWarning = "broken.blog has no ready pod after a change"
+	a.waitForText(edgeCommand+"doctor || true", unreadyWarning)
+	a.runShell(kubectlSystem + "delete pods -l app.kubernetes.io/component=scaler")
+	a.waitForText(edgeCommand+"doctor || true", unreadyWarning)
+	setMode := kubectlBlog + `patch configmap broken -p '{"data": {"MODE": "%s"}}'; ` + kubectlBlog + "delete pods -l app=broken"
+	a.runShell(fmt.Sprintf(setMode, "serve"))
 	a.waitUntilAsleep()
+	a.runShell(fmt.Sprintf(setMode, "once"))
 	_, body, err := a.edge.fetch(http.MethodGet, "/function/frontend.blog/", "", http.StatusServiceUnavailable,
 		"Prefer", "wait=3")
 	if err != nil || strings.Contains(string(body), "broken") {
@@ -193,6 +212,65 @@ func TestHelmNamespaceSleepsAndReturns(t *testing.T) {
 	}
 }
 
+// TestHelmDoctorExplainsFollowers has a conflict, a restored backup, and an operator that undoes the sleep.
+func TestHelmDoctorExplainsFollowers(t *testing.T) {
+	const doctor = edgeCommand + "doctor || true"
+	a := installForFollowers(t)
+	a.runShell(kubectlBlog + "apply -f " + a.testdata("followers.yaml"))
+	a.runDocBlock(followersPage, "SlimFaas/SleepAll=true")
+	a.runDocBlock(followersPage, "SlimFaas/Function=true")
+	a.waitUntilAsleep()
+
+	// A Service selects the backend, so its 0 counts only while it is awake.
+	const switchOff = `echo '{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "backend"}, ` +
+		`"spec": {"replicas": 0}}' | ` + kubectlBlog + "apply --server-side --field-manager=deployer -f -"
+	a.runShell(switchOff + "; kubectl annotate --overwrite namespace blog SlimFaas/IdleTimeout=1h")
+	a.visit("backend=2 consumer=1 frontend=1 unused=0 redis=1")
+	if _, err := a.tryShell(switchOff); err == nil || !strings.Contains(err.Error(), `conflict with "slimfaas-scaler"`) {
+		t.Errorf("the apply after the wake: %v, want a conflict", err)
+	}
+	a.runShell(switchOff + " --force-conflicts; kubectl annotate --overwrite namespace blog SlimFaas/IdleTimeout=3s")
+	a.waitUntilAsleep()
+	a.waitForOutput(edgeCommand+"ls | awk '/^backend.blog/ {print $2}'", "Stopped")
+
+	a.runShell(kubectlBlog + "get deployments,statefulsets -o yaml >backup.yaml; " + kubectlBlog + "replace --force -f backup.yaml")
+	a.waitForText(doctor, kubectlBlog+"scale statefulset/redis --replicas=1")
+	a.runDocBlock(followersPage, "scale statefulset/redis")
+	a.waitForOutput("("+doctor+") | grep followers-stopped || true", "")
+
+	for range 3 {
+		a.waitUntilAsleep()
+		a.runShell(kubectlBlog + `patch statefulset redis --field-manager=redis-operator -p '{"spec": {"replicas": 1}}'`)
+	}
+	a.waitForText(doctor, "[follower-reset]")
+	a.waitForText(doctor, `"redis-operator"`)
+
+	// The garbage collector ignores an owner of an unknown kind.
+	a.runShell(kubectlBlog + `patch statefulset redis -p '{"metadata": {"ownerReferences":
+		[{"apiVersion": "example.com/v1", "kind": "Redis", "name": "cache", "uid": "1"}]}}'`)
+	a.waitForText(edgeCommand+"explain redis.blog 2>&1 || true", "controlled by Redis cache")
+}
+
+// TestHelmFunctionThatNeedsItsDatabaseServesTheFirstCall has a front end that exits while Redis, which needs 40 s, is
+// away.
+func TestHelmFunctionThatNeedsItsDatabaseServesTheFirstCall(t *testing.T) {
+	const awake = "backend=2 consumer=1 frontend=1 unused=0 redis=1"
+	a := installForFollowers(t)
+	a.runShell(kubectlBlog + "apply -f " + a.testdata("followers.yaml"))
+	a.runDocBlock(followersPage, "SlimFaas/SleepAll=true")
+	a.runDocBlock(followersPage, "SlimFaas/Function=true")
+	addInitContainer := func(workload, container string) {
+		a.runShell(kubectlBlog + "patch " + workload + ` -p 'spec: {template: {spec: {initContainers: [` + container + `]}}}'`)
+	}
+	addInitContainer("statefulset/redis", "{name: delay, image: slimfaas/demo-function:dev, args: [sleep, 40s]}")
+	a.runShell(kubectlBlog + "rollout status statefulset/redis --timeout=3m")
+	a.waitUntilAsleep()
+	addInitContainer("deployment/frontend",
+		`{name: connect, image: slimfaas/tier:dev, args: [once], env: [{name: REDIS, value: "redis:6379"}]}`)
+	a.visits++ // the init container counts one
+	t.Logf("figure first page of a function that exits: %v", a.visit(awake))
+}
+
 // simulatedFollower is a Deployment whose pods are never scheduled. Its argument is its name.
 const simulatedFollower = `---
 apiVersion: apps/v1
@@ -202,7 +280,7 @@ spec:
   replicas: 0
   selector: {matchLabels: {app: %[1]s}}
   template:
-    metadata: {labels: {app: %[1]s}}
+    metadata: {labels: {app: %[1]s, simulated: "true"}}
     spec:
       schedulingGates: [{name: example.com/simulated}]
       containers: [{name: app, image: slimfaas/tier:dev}]
@@ -254,10 +332,12 @@ func TestHelmFollowersCostInProportionToTheirNumber(t *testing.T) {
 			return err
 		})
 		a.runShell("kubectl annotate namespace blog SlimFaas/SleepAll=true")
+		a.runShell(a.markSimulatedReady(count))
 		a.waitUntilAsleep()
 
 		requestsBefore, passSecondsBefore := a.scalerCosts()
 		wakeTime := a.timeUntilAllAreScaledUp(count, wake)
+		a.runShell(a.markSimulatedReady(count))
 		a.waitUntilAsleep()
 		requestsAfter, passSecondsAfter := a.scalerCosts()
 		requests := int(requestsAfter - requestsBefore)
@@ -270,13 +350,22 @@ func TestHelmFollowersCostInProportionToTheirNumber(t *testing.T) {
 	}
 
 	a.timeUntilAllAreScaledUp(len(wantCounts), wake)
-	a.killLeaderOnceScaledDown("sim000")
+	a.killLeaderOnceScaledDown("sim000", a.markSimulatedReady(len(wantCounts)))
 	t.Logf("figure followers at zero when the scaler died: %d", strings.Count(a.runShell(countsCommand), "=0")-1)
 	a.waitUntilAsleep()
 	a.timeUntilAllAreScaledUp(len(wantCounts), wake)
 	if got, want := a.runShell(countsCommand+" -l simulated"), strings.Join(wantCounts, " "); got != want {
 		t.Errorf("replica counts = %q, want %q", got, want)
 	}
+}
+
+// markSimulatedReady waits for the pods of the simulated followers, and returns the command that makes them ready.
+// Until then, they delay the sleep.
+func (op *operator) markSimulatedReady(count int) (command string) {
+	op.t.Helper()
+	op.waitForOutput(kubectlBlog+"get pods -l simulated -o name | wc -l", strconv.Itoa(count))
+	return kubectlBlog + "get pods -l simulated -o json | kubectl patch -f - --subresource=status --type=merge -p " +
+		`'status: {podIP: 192.0.2.1, conditions: [{type: Ready, status: "True"}]}'`
 }
 
 // scalerCosts returns how many requests the API server has counted for scalerFlowSchema, and the total duration of the
