@@ -216,14 +216,14 @@ func TestHelmNamespaceSleepsAndReturns(t *testing.T) {
 func TestHelmDoctorExplainsFollowers(t *testing.T) {
 	const doctor = edgeCommand + "doctor || true"
 	a := installForFollowers(t)
-	a.runShell(kubectlBlog + "apply -f " + a.testdata("followers.yaml"))
+	a.runShell(kubectlBlog + "apply --server-side -f " + a.testdata("followers.yaml"))
 	a.runDocBlock(followersPage, "SlimFaas/SleepAll=true")
 	a.runDocBlock(followersPage, "SlimFaas/Function=true")
 	a.waitUntilAsleep()
 
 	// A Service selects the backend, so its 0 counts only while it is awake.
-	const switchOff = `echo '{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "backend"}, ` +
-		`"spec": {"replicas": 0}}' | ` + kubectlBlog + "apply --server-side --field-manager=deployer -f -"
+	switchOff := "sed 's/replicas: 2/replicas: 0/' " + a.testdata("followers.yaml") + " | " +
+		kubectlBlog + "apply --server-side -f -"
 	a.runShell(switchOff + "; kubectl annotate --overwrite namespace blog SlimFaas/IdleTimeout=1h")
 	a.visit("backend=2 consumer=1 frontend=1 unused=0 redis=1")
 	if _, err := a.tryShell(switchOff); err == nil || !strings.Contains(err.Error(), `conflict with "slimfaas-scaler"`) {
