@@ -214,7 +214,7 @@ func TestHelmNamespaceSleepsAndReturns(t *testing.T) {
 
 // TestHelmDoctorExplainsFollowers has a conflict, a restored backup, and an operator that undoes the sleep.
 func TestHelmDoctorExplainsFollowers(t *testing.T) {
-	const doctor = edgeCommand + "doctor || true"
+	const doctor = edgeCommand + "doctor 2>&1 || true"
 	a := installForFollowers(t)
 	a.runShell(kubectlBlog + "apply --server-side -f " + a.testdata("followers.yaml"))
 	a.runDocBlock(followersPage, "SlimFaas/SleepAll=true")
