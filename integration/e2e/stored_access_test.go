@@ -24,7 +24,7 @@ func TestStoredAccessAcrossRestart(t *testing.T) {
 				harness.Function{
 					Name: "shop",
 					Annotations: map[string]string{
-						"Host": shopHost, "PathsStartWithVisibility": shopRules, "SubscribeStream": "orders",
+						"Host": shopHost, "PathsStartWithVisibility": shopRules, "SubscribeStream": "Public:orders",
 						"AsyncPaths": "/new,/reports",
 					},
 				},
