@@ -152,7 +152,14 @@ const stopSilenceTimeout = time.Second
 // waits in one may not look at its stop signal, and would be killed before it has saved its state.
 func (a *App) releaseWaitingPrograms(ctx context.Context) {
 	a.endWaits()
-	for notify.Sleep(ctx, stopSilenceTimeout) && a.drainStartedAt.Load() == nil {
+	for {
+		select {
+		case <-time.After(stopSilenceTimeout):
+		case <-ctx.Done():
+			return
+		case <-a.shutdown:
+			return
+		}
 		for _, f := range a.functions.All() {
 			f.CloseConnectionsSilentSince(time.Now().Add(-stopSilenceTimeout))
 		}
