@@ -206,7 +206,11 @@ func sleepsAt(at time.Time) string {
 
 // lastChangedUnready returns the follower without a ready pod that delays the sleep longest, and until when.
 func lastChangedUnready(followers []*Follower) (name string, until time.Time) {
+	hasSleepBegun := slices.ContainsFunc(followers, func(f *Follower) bool { return f.IsAsleep })
 	for _, f := range followers {
+		if f.IsStatefulSet && hasSleepBegun {
+			continue // its readiness may depend on a Deployment, which stops first
+		}
 		end := slices.MaxFunc([]time.Time{f.ChangedAt, f.EditedAt}, time.Time.Compare).Add(maxUnreadyDelay)
 		if f.Replicas > 0 && f.ReadyReplicas == 0 && end.After(until) {
 			name, until = f.Name, end

@@ -178,6 +178,16 @@ func TestDelayEndsWithAReadyPodAndWakesNothing(t *testing.T) {
 	f.expectActions(t, 0, "once it sleeps", "", "db")
 }
 
+func TestStatefulSetThatTheSleepMakesUnreadyDelaysNothing(t *testing.T) {
+	f := newFixture()
+	f.db.EditedAt = f.Now
+	f.expectActions(t, idleTimeout, "after the idle timeout", "", "api consumer")
+	sleep(f.api)
+	sleep(f.consumer)
+	run(0, f.db)
+	f.expectActions(t, 0, "once the Deployments sleep", "", "db")
+}
+
 func TestNamespaceWithOnlyStoppedFollowersIsReported(t *testing.T) {
 	db := &follow.Follower{Name: "db.v2.staging", Kind: "StatefulSet", HasService: true}
 	worker := &follow.Follower{Name: "worker.staging", Kind: "Deployment"}
