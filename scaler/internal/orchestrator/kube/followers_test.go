@@ -453,6 +453,18 @@ func TestWhichZeroSwitchesAFollowerOff(t *testing.T) {
 	}
 }
 
+// Its Service may select a label that only its pods have, such as their name or the role that an agent gives them.
+func TestNoZeroSwitchesAStatefulSetOff(t *testing.T) {
+	t.Parallel()
+	view := newDeployedFollower(t, nil).driver.view
+	_, deployment, _ := view.lookupFollower("ns/Deployment/web")
+	statefulSet := *deployment
+	statefulSet.kind = kindStatefulSet
+	if !view.cluster.canSwitchOff(deployment) || view.cluster.canSwitchOff(&statefulSet) {
+		t.Error("canSwitchOff() must be true for a Deployment without a Service, and false for such a StatefulSet")
+	}
+}
+
 func TestRecordOfWokenFollowerExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -55,7 +55,7 @@ func (r sleepRecord) expiresAt() time.Time { return time.UnixMilli(r.WokeAt).Add
 // canSwitchOff reports whether a 0 that is applied to a sleeping follower can be taken for its owner's wish. It may
 // also be a copy of the live count, as in an export, and a database must never stay down by mistake.
 func (cluster *clusterCache) canSwitchOff(o *workloadObject) bool {
-	return !o.replicasOwnership.isGitOps && !cluster.isSelectedByService(o)
+	return o.kind != kindStatefulSet && !o.replicasOwnership.isGitOps && !cluster.isSelectedByService(o)
 }
 
 // nextFollowerRecord returns the record of a follower whose state is now o. ok is false if the record has ended.
