@@ -142,3 +142,23 @@ func TestFollowingTheAdviceAboutMissingImage(t *testing.T) {
 	}
 	expectJobOutput(t, "report", "done")
 }
+
+// With the containerd image store, the second build also deletes the image of the job's container.
+func TestJobRunsTheImageThatItsNameMeansNow(t *testing.T) {
+	testkit.SkipIfShort(t)
+	startOnProxyNetwork(t)
+	p := newProject(t, "nightly")
+	release := func(version string) {
+		p.writeFile("Dockerfile", "FROM "+demoImage+"\nCMD [\"echo\", \"version-"+version+"\"]\n")
+		docker(t, "build", "-q", "-t", "built/nightly", p.dir)
+	}
+	release("1")
+	t.Cleanup(func() { docker(t, "rmi", "-f", "built/nightly") })
+	p.write(projectHeader + `  nightly: {<<: *demo, image: built/nightly, profiles: [jobs], labels: {SlimFaas/Job: "true"}}`)
+	p.compose("up", "--no-start", "nightly")
+	expectJobOutput(t, "nightly", "version-1")
+	release("2")
+	expectJobOutput(t, "nightly", "version-2")
+	docker(t, "restart", proxyContainer)
+	expectJobOutput(t, "nightly", "version-2")
+}

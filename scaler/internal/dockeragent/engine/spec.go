@@ -19,8 +19,8 @@ type ContainerSpec struct {
 	Options       client.ContainerCreateOptions
 	Endpoints     map[string]*network.EndpointSettings
 	ExtraNetworks []string // connected after creation, which takes only one network before API 1.44
-	// FallbackImage is the name of the image if Options has its ID. It is used if that ID is gone: the containerd image
-	// store drops the old image at every build, even while containers use it.
+	// FallbackImage is used if the image of Options is gone. It is the ID for a run, and the name for a clone: the
+	// containerd image store drops the old image at every build, even while containers use it.
 	FallbackImage string
 	// ProjectDir is the MountedProjectDir of the container that it copies, and SourceName that container's name.
 	ProjectDir, SourceName string

@@ -76,8 +76,9 @@ type Manager struct {
 	wg              sync.WaitGroup
 	requestSlots    chan struct{} // semaphore for short engine requests
 
-	resultsMu        sync.Mutex // orders the writes of the results file
-	uninspectableIDs []string   // of templates; only loadJobs uses it
+	resultsMu        sync.Mutex     // orders the writes of the results file
+	uninspectableIDs []string       // of templates; only loadJobs uses it
+	templateImages   templateImages // likewise
 
 	mu                sync.Mutex // guards the fields below; never held while blocking
 	rootCtx           context.Context
@@ -202,6 +203,7 @@ func (r *Manager) Run(ctx context.Context) error {
 	r.mu.Unlock()
 	r.restoreResults()
 	r.restoreStops()
+	r.restoreImages()
 	defer r.wg.Wait()
 	defer r.setUnderLock(&r.shuttingDown, true)
 	return engine.FollowWithReconnect(ctx, r.log, r.followEvents, func() { r.setUnderLock(&r.engineUnreachable, true) })
@@ -356,6 +358,7 @@ func (r *Manager) loadJobs(ctx context.Context, ids []string) error {
 		}
 	}
 	var uninspectableIDs []string
+	images := templateImages{}
 	for _, id := range ids {
 		c, err := r.inspectTemplate(ctx, id)
 		var problems []string
@@ -378,7 +381,7 @@ func (r *Manager) loadJobs(ctx context.Context, ids []string) error {
 		if c == nil || compose.Read(engine.ToComposeInspection(c)).Kind == compose.Hook {
 			continue
 		}
-		image, err := r.engine.InspectImageOr(ctx, c.Image, c.Config.Image)
+		image, err := r.imageOf(ctx, c, images)
 		if err != nil {
 			r.log.Warn("cannot inspect the image of a job", "container", c.Name, "err", err)
 		}
@@ -397,6 +400,7 @@ func (r *Manager) loadJobs(ctx context.Context, ids []string) error {
 		found = append(found, t)
 	}
 	r.uninspectableIDs = uninspectableIDs
+	r.saveImages(images)
 	named, err := r.agent.NameJobs(ctx, found)
 	if err != nil {
 		return err

@@ -178,14 +178,15 @@ func TestUninspectableRunFailsNoSync(t *testing.T) {
 	}
 }
 
-func TestRunUsesImageNameOnlyIfIDIsGone(t *testing.T) {
+func TestRunUsesImageIDOnlyIfNameIsGone(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		images, requested string
 		wantImage         string // of the created container
 		wantDetail        string
 	}{
-		"the tag has moved":     {"sha256:old shop", "", "sha256:old", ""},
+		"the tag has moved":     {"sha256:old shop", "", "shop", ""},
+		"the tag is gone":       {"sha256:old", "", "sha256:old", ""},
 		"the image was rebuilt": {"shop", "", "shop", ""},
 		"both are gone":         {"", "", "", "project wiki: docker compose up --no-start --force-recreate backup"},
 		"another image":         {"shop", "tools", "", "cannot pull the image tools"},

@@ -30,7 +30,7 @@ type Template struct {
 	Configuration   job.Configuration // with defaults filled in
 	Problems        []string
 	SourceContainer *container.InspectResponse // nil for a job that has only a configuration
-	sourceImage     *image.InspectResponse     // the one that now has its name if it was removed, or nil
+	sourceImage     *image.InspectResponse     // SourceContainer's; if that is unknown, the one that has its name, or nil
 
 	ComposeDependencies []string // those that depends_on has added to the configuration
 }
@@ -122,8 +122,7 @@ func (t *Template) mayBeInherited(envVar string) bool {
 
 // missingImageDetail says how to get back the image of a run.
 func missingImageDetail(spec *engine.ContainerSpec) string {
-	detail := "its image " + cmp.Or(spec.FallbackImage, spec.Options.Config.Image) +
-		" is no longer on this machine; build or pull it"
+	detail := "its image " + spec.Options.Config.Image + " is no longer on this machine; build or pull it"
 	labels := spec.Options.Config.Labels
 	if labels[compose.LabelProject] == "" || spec.FallbackImage == "" {
 		return detail
@@ -187,15 +186,20 @@ func (t *Template) RunSpec(
 	var spec *engine.ContainerSpec
 	if t.SourceContainer != nil {
 		spec = engine.SpecFromContainer(t.SourceContainer, runName)
+		// Like `docker compose run`, a run uses the image that the name means now.
+		spec.Options.Config.Image, spec.FallbackImage = t.SourceContainer.Config.Image, t.SourceContainer.Image
 	} else {
 		spec = minimalSpec(runName, t.Configuration.Image, networks)
 		resolved = t.Configuration.ApplyToRun(resolved)
 	}
 	config, hostConfig := spec.Options.Config, spec.Options.HostConfig
+	entrypoint := config.Entrypoint
+	t.stripImageDefaults(config)
 	if requested.Image != "" && requested.Image != t.Configuration.Image {
 		config.Image = requested.Image
 		spec.FallbackImage = ""
-		t.stripImageDefaults(config)
+	} else if len(resolved.Args) > 0 && !t.Configuration.ArgsChooseProgram {
+		config.Entrypoint = entrypoint // the arguments were allowed because of it, and a newer image may have none
 	}
 	if config.Image == "" {
 		return nil, errors.New("neither the job's configuration nor the request names an image")
@@ -252,8 +256,8 @@ func (t *Template) RunSpec(
 	return spec, nil
 }
 
-// stripImageDefaults removes the settings that config inherited from the job's image, for a run that uses
-// another image.
+// stripImageDefaults removes the settings that config inherited from the template's image, so that a run gets those of
+// its own image.
 func (t *Template) stripImageDefaults(config *container.Config) {
 	if t.sourceImage == nil || t.sourceImage.Config == nil {
 		return
@@ -262,11 +266,13 @@ func (t *Template) stripImageDefaults(config *container.Config) {
 	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(envVar string) bool {
 		return slices.Contains(imageDefaults.Env, envVar)
 	})
-	if slices.Equal(config.Entrypoint, imageDefaults.Entrypoint) {
+	// A container with an entrypoint of its own inherits no command, even if that entrypoint equals the image's.
+	hasLostCommand := len(config.Cmd) == 0 && len(imageDefaults.Cmd) > 0
+	if slices.Equal(config.Entrypoint, imageDefaults.Entrypoint) && !hasLostCommand {
 		config.Entrypoint = nil
-	}
-	if slices.Equal(config.Cmd, imageDefaults.Cmd) {
-		config.Cmd = nil
+		if slices.Equal(config.Cmd, imageDefaults.Cmd) {
+			config.Cmd = nil
+		}
 	}
 	if config.WorkingDir == imageDefaults.WorkingDir {
 		config.WorkingDir = ""

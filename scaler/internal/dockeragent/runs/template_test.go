@@ -3,6 +3,7 @@ package runs
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"reflect"
 	"slices"
@@ -53,21 +54,55 @@ func TestRunSpecAppliesRequest(t *testing.T) {
 		"its own image": {job.Run{Image: "backup:1"}, func(*container.Config) {}},
 		"arguments":     {job.Run{Args: []string{"db"}}, func(want *container.Config) { want.Cmd = []string{"db"} }},
 		"a variable": {job.Run{Environments: []job.Variable{{Name: "TARGET", Value: "disk"}}}, func(want *container.Config) {
-			want.Env = []string{"PATH=/bin", "TARGET_DIR=/", "TARGET=disk"}
+			want.Env = []string{"TARGET_DIR=/", "TARGET=disk"}
 		}},
 		"another image": {job.Run{Image: "backup:2"}, func(want *container.Config) {
 			*want = container.Config{Image: "backup:2", Env: []string{"TARGET=s3", "TARGET_DIR=/"}}
 		}},
 	} {
 		template := backupTemplate(t)
-		want := *template.SourceContainer.Config
-		want.Image = "sha256:one"
+		want := container.Config{Image: "backup:1", Env: []string{"TARGET=s3", "TARGET_DIR=/"}}
 		c.change(&want)
 		got := *mustRunSpec(t, template, c.requested).Options.Config
 		got.Labels, want.Labels = nil, nil
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("container of a run that requests %s = %+v, want %+v", name, got, want)
 		}
+	}
+}
+
+func TestRunKeepsTheProgramThatItsTemplateChose(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		imageCmd, entrypoint, cmd, args []string
+		want                            string
+	}{
+		"an own command":                         {[]string{"all"}, []string{"backup"}, []string{"db"}, nil, "[] [db]"},
+		"an own entrypoint, the image's command": {[]string{"all"}, []string{"check"}, []string{"all"}, nil, "[check] [all]"},
+		"the image's entrypoint, no command":     {[]string{"all"}, []string{"backup"}, nil, nil, "[backup] []"},
+		"arguments that the entrypoint allows":   {nil, []string{"backup"}, nil, []string{"sh"}, "[backup] [sh]"},
+	} {
+		old := backupTemplate(t)
+		old.sourceImage.Config.Cmd = c.imageCmd
+		old.SourceContainer.Config.Entrypoint, old.SourceContainer.Config.Cmd = c.entrypoint, c.cmd
+		template := must[*Template](t)(TemplateFromContainer(old.SourceContainer, old.sourceImage))
+		config := mustRunSpec(t, template, job.Run{Args: c.args}).Options.Config
+		if got := fmt.Sprint(config.Entrypoint, config.Cmd); got != c.want {
+			t.Errorf("entrypoint and command with %s = %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestImageDefaultsOutlastTheImageAndTheAgent(t *testing.T) {
+	t.Parallel()
+	template := backupTemplate(t)
+	options := Options{StateDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+	NewManager(options).saveImages(templateImages{template.SourceContainer.Image: template.sourceImage})
+	next := NewManager(options) // it has no engine to ask
+	next.restoreImages()
+	got := must[*image.InspectResponse](t)(next.imageOf(t.Context(), template.SourceContainer, templateImages{}))
+	if !reflect.DeepEqual(got.Config, template.sourceImage.Config) {
+		t.Errorf("defaults after a restart = %+v, want %+v", got.Config, template.sourceImage.Config)
 	}
 }
 
