@@ -37,8 +37,9 @@ func UnscalableWarning(owner string) string {
 // DependentServiceWarning returns the warning text for a function that is a dependency of the named Compose
 // service, where that service is not itself a function.
 func DependentServiceWarning(service string) string {
-	return "service " + service + " depends on it but is not a function, so its connections neither wake the function " +
-		"nor keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
+	return "service " + service + " depends on it but is not a function, so its connections never wake the function, " +
+		"which also sleeps under it after a call through SlimFaas, or with a host name or an exclusive group; " +
+		"make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
 }
 
 // HostNetworkWarning is the warning text for a container with network_mode: host.

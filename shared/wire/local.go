@@ -103,6 +103,9 @@ type WorkloadState struct {
 	// NeededByDeployment says why a deployment or a sidecar needs the function to stay awake. Unlike BusyReason, it
 	// wakes no other function.
 	NeededByDeployment string `json:"neededByDeployment,omitempty"`
+	// NeededByClient is like NeededByDeployment, for a running service that depends on the function. It does not apply if
+	// the function has been called through SlimFaas since it started, because the service may be the caller.
+	NeededByClient string `json:"neededByClient,omitempty"`
 	// HeldByDeployment says why an unfinished deployment keeps the function from starting, and what to run.
 	HeldByDeployment string `json:"heldByDeployment,omitempty"`
 	// AmbiguousNames are the DNS names that its Compose project shares with another one.

@@ -173,3 +173,20 @@ func TestFailedDependencyHoldsOnlyWhatComposeWouldHold(t *testing.T) {
 	runEdgeCommand(t, "wake strict")
 	awaitOutput(t, "explain strict", "waiting for its dependencies: sidecar", true)
 }
+
+func TestWorkerKeepsItsDependencyAwakeUntilThatIsCalled(t *testing.T) {
+	testkit.SkipIfShort(t)
+	startOnProxyNetwork(t)
+	p := startProject(t, "shop", projectHeader+`  db: {<<: *demo, labels: {<<: *fn, SlimFaas/TimeoutSecondBeforeSetReplicasMin: "5"}}
+  worker: {<<: *demo, depends_on: [db]}
+`)
+	if isCompose1(t) {
+		t.Skip("Compose 1 does not record the depends_on of the worker")
+	}
+	const reason = "the running service worker depends on it"
+	awaitOutput(t, "explain db", reason, true)
+	runEdgeCommand(t, "wake db") // as before a backup
+	awaitOutput(t, "explain db", reason, true)
+	eventually(t, "db responds", helloCheck(t, "db"))
+	p.awaitState("db", "exited")
+}

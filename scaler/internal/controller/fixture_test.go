@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -269,6 +270,8 @@ func (fx *fixture) pullTable(context.Context, *wire.Version) iter.Seq2[*wire.Pul
 
 // fakeEdge applies records and, like a real edge, reports as soon as its calls or a drain change.
 type fakeEdge struct {
+	begunCalls atomic.Uint64 // reported for every function, unless it is zero
+
 	fixture       *fixture
 	name          string
 	incarnation   string
@@ -403,6 +406,9 @@ func (e *fakeEdge) sendReport(full bool) {
 		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.waitingCalls[name])}
 		for _, open := range e.openCalls[name] {
 			load.InFlight += uint32(open)
+		}
+		if begun := e.begunCalls.Load(); begun > 0 {
+			load.Calls = &wire.WorkCount{Begun: begun}
 		}
 		load.Standing = e.connections[name].standing
 		load.Silent = e.connections[name].silent

@@ -37,6 +37,9 @@ type functionState struct {
 	starts           startTracker
 	abandonedStart   abandonedStart
 
+	callCount    uint64    // as clientNeed has last read it
+	lastCalledAt time.Time // about when that count last rose
+
 	// awaitedFollowers are those that its calls wait for, or would wait for if it woke.
 	awaitedFollowers []string
 
@@ -244,7 +247,7 @@ func (t *leaderTerm) updateDecisionInputs(
 			ReplicaOverride:    t.queueState.overrides[name],
 			DeployedAt:         fn.DeployedAt,
 			BusyReason:         fn.BusyReason,
-			NeededByDeployment: fn.NeededByDeployment,
+			NeededByDeployment: cmp.Or(fn.NeededByDeployment, t.clientNeed(now, fn, st)),
 			SetupError:         cmp.Or(fn.SetupErrors...),
 			StayAwakeReason:    fn.StayAwakeReason,
 			BlockingReplica:    fn.BlockingReplica(now),
@@ -295,6 +298,25 @@ func (t *leaderTerm) updateDecisionInputs(
 	}
 	slices.SortFunc(inputs, func(a, b *decide.Function) int { return strings.Compare(a.Name, b.Name) })
 	return inputs
+}
+
+// clientNeed returns the function's NeededByClient, unless it has been called since its first replica started.
+// Load.LastActiveAt alone would also count a wake, as before a backup.
+func (t *leaderTerm) clientNeed(now time.Time, f *workload.Function, st *functionState) string {
+	if f.NeededByClient == "" {
+		return ""
+	}
+	counts := t.EdgeLoads.Counts(now, f.Name)
+	if count := counts.SyncCalls.Started + counts.AsyncAndEventCalls.Started; count != st.callCount {
+		st.callCount = count
+		st.lastCalledAt = st.load.LastActiveAt
+	}
+	for i := range f.Replicas {
+		if startedAt := f.Replicas[i].StartedAt; !startedAt.IsZero() && st.lastCalledAt.After(startedAt) {
+			return ""
+		}
+	}
+	return f.NeededByClient
 }
 
 func openCallsOf(load demand.Load) decide.OpenCalls {

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/wire"
 	"github.com/slimfaas/slimfaas/shared/wire/override"
 )
@@ -137,5 +138,28 @@ func TestScaleToZeroOutlastsAWake(t *testing.T) {
 		fx.waker.WakeNow([]string{"f"})
 		fx.waitUntil("ready", time.Second, fx.isReady("f"))
 		fx.waitUntil("asleep again", 4*time.Second, isAsleep)
+	})
+}
+
+func TestClientKeepsFunctionAwakeUntilItIsCalled(t *testing.T) {
+	t.Parallel()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.AddFunction("db", map[string]string{"SlimFaas/IdleTimeout": "10s"})
+		fx.scaleDirectly("db", 1)
+		fx.orchestrator.EditWorkload("db", func(w *orchestrator.Workload) {
+			w.NeededByClient = "worker depends on it"
+			w.Replicas[0].StartedAt = time.Now()
+		})
+		_ = fx.runAsLeader(1, func() {
+			fx.sendFullReports()
+			isAsleep := func() bool { return fx.requestedReplicas("db") == 0 }
+			fx.assertNever("slept under its client", time.Minute, isAsleep)
+			fx.edges[0].addCalls("db", "db-0", 0) // activity without a call, as after a wake
+			fx.assertNever("slept after a wake", time.Minute, isAsleep)
+			fx.edges[0].begunCalls.Add(1)
+			fx.edges[0].addCalls("db", "db-0", 1)
+			fx.edges[0].addCalls("db", "db-0", -1)
+			fx.waitUntil("asleep after a call", time.Minute, isAsleep)
+		})
 	})
 }

@@ -56,6 +56,7 @@ func (p *publisher) publish(w *workload) {
 	state.BusyReason = p.busyReason(w, time.Now())
 	// Unlike Busy, this wakes no other function, and no exclusive group waits for it to end.
 	state.NeededByDeployment = cmp.Or(w.deploymentNeed.Reason, p.inventory.sidecarReason(w))
+	state.NeededByClient = p.dependencies.clientReason(w)
 	state.HeldByDeployment = w.holdWarning
 	state.AmbiguousNames = p.inventory.ambiguousNamesOf(w)
 	p.describeReachability(w, &state)

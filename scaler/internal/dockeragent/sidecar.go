@@ -50,6 +50,25 @@ func (inv *inventory) sidecarReason(w *workload) string {
 	return "a stop would break the running service " + service + ", which has joined it with network_mode:, pid: or ipc:"
 }
 
+// clientReason names a running service that connects to w directly and would lose it to a sleep, or returns "". If w
+// has an address at the edge, the service may be a proxy that calls it there. The caller holds Driver.mu.
+func (deps *dependencies) clientReason(w *workload) string {
+	primary := w.primaryContainer()
+	if primary == nil || primary.unreachable != "" { // see noScaleDownReason
+		return ""
+	}
+	spec := &primary.spec
+	if len(spec.HostEntries()) > 0 || len(spec.Listen) > 0 || spec.Group != nil || spec.ReplicasMin > 0 {
+		return ""
+	}
+	for _, service := range deps.dependentServices(w, true) {
+		if !deps.deployments.IsOneShot(compose.Key{Project: w.project, Service: service}) { // its need has a time limit
+			return "the running service " + service + " depends on it, and could not wake it because it is not a function"
+		}
+	}
+	return ""
+}
+
 // isSidecarOf reports whether a service of w's project is a sidecar of w. The caller holds Driver.mu.
 func (inv *inventory) isSidecarOf(w *workload, service string) bool {
 	for _, s := range inv.services {

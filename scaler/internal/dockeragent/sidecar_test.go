@@ -78,3 +78,38 @@ func TestSidecarGetsNoWarningAboutItsDependency(t *testing.T) {
 		}
 	}
 }
+
+func TestRunningServiceKeepsItsDependencyAwake(t *testing.T) {
+	t.Parallel()
+	type project struct{ db, worker *container.InspectResponse }
+	withLabel := func(key, value string) func(project) { return func(p project) { p.db.Config.Labels[key] = value } }
+	for name, c := range map[string]struct {
+		edit     func(project)
+		wantNeed bool
+	}{
+		"running":         {func(project) {}, true},
+		"db would freeze": {withLabel(function.AnnotationSleepMode, "pause"), true},
+		"stopped":         {func(p project) { p.worker.State.Status = container.StateExited }, false},
+		"a function":      {func(p project) { p.worker.Config.Labels[label.Function] = "true" }, false},
+		"SlimFaas":        {func(p project) { p.worker.Config.Image = "slimfaas/slimfaas:dev" }, false},
+		"host name":       {withLabel(function.AnnotationHost, "db.example.com"), false},
+		"edge port":       {withLabel(function.AnnotationListen, "5432/tcp"), false},
+		"exclusive group": {withLabel(function.AnnotationExclusiveGroup, "gpu"), false},
+	} {
+		p := project{containerOnNetwork("wiki", "db", "proxy"), containerOnNetwork("wiki", "worker", "proxy")}
+		p.worker.Config.Labels[compose.LabelDependsOn] = "db" + awaitsStart
+		delete(p.worker.Config.Labels, label.Function)
+		c.edit(p)
+		d := newInertDriver(t)
+		observe(d, p.db, p.worker)
+		state := d.publishedState.Workload("db")
+		if (state.NeededByClient != "") != c.wantNeed || state.NoScaleDownReason != "" {
+			t.Errorf("%s: need = %q and NoScaleDownReason = %q, want only a need: %t",
+				name, state.NeededByClient, state.NoScaleDownReason, c.wantNeed)
+		}
+		d.applyInspection(p.worker.ID, nil, false, nil)
+		if got := d.publishedState.Workload("db").NeededByClient; got != "" {
+			t.Errorf("%s: need after the worker's removal = %q, want it empty", name, got)
+		}
+	}
+}

@@ -71,8 +71,8 @@ func (r *Report) checkComposeStartSteps(p *composeProject) {
 }
 
 // checkComposeDependsOn warns about functions that can scale to zero although a Compose service that is not a
-// function lists them in depends_on. Such a service connects to the function directly, which neither wakes it
-// nor keeps it awake, unless the function has a port on the edge.
+// function lists them in depends_on. Such a service connects to the function directly, which does not wake it,
+// unless the function has a port on the edge.
 func (r *Report) checkComposeDependsOn(p *composeProject) {
 	for _, name := range slices.Sorted(maps.Keys(p.services)) {
 		dependent := p.services[name]
