@@ -109,6 +109,9 @@ func (a *App) Run(ctx context.Context) error {
 		}
 	}
 	a.drainStartedAt.Store(new(time.Now()))
+	if a.options.Drain.IsShared { // requests may use up the time that a later delivery would need
+		a.asyncDeliverer.StopAccepting()
+	}
 	closeProjectPorts()
 	closeFunctionPorts()
 	servingTasks.Go(func() error { a.functionPorts.Drain(a.options.Drain.Timeout); return nil })

@@ -438,6 +438,14 @@ func (d *Deliverer) wakeWriterLocked() {
 	d.conn.wakeWriter.Send()
 }
 
+// StopAccepting makes the edge take no further attempts, before Run begins to drain. Held attempts continue.
+func (d *Deliverer) StopAccepting() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.draining = true
+	d.wakeWriterLocked()
+}
+
 // drain waits until all held attempts have finished and been acknowledged, within the timeouts. It calls
 // cancelAttempts to abort those that take too long.
 func (d *Deliverer) drain(cancelAttempts func()) {

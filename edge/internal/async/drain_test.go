@@ -3,6 +3,7 @@ package async
 import (
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,5 +81,35 @@ func TestDrainCancelsAttemptsAfterTimeout(t *testing.T) {
 		checkResult(t, r, grant, outcomeNoResponse, 0, "the edge was stopped")
 		stream.sendAck(r, wire.Code_CODE_OK)
 		mustReceive(t, "the end", edge.stopped)
+	})
+}
+
+func TestEdgeThatStopsAcceptingFinishesOnlyWhatItHolds(t *testing.T) {
+	testkit.Simulate(t, func(t *testing.T) {
+		queue := newFakeQueue(t)
+		edge := startEdge(t, queue)
+		callStarted, unblock := make(chan struct{}, 1), make(chan struct{})
+		edge.startReplica(func(http.ResponseWriter, *http.Request) {
+			callStarted <- struct{}{}
+			<-unblock
+		})
+		stream := queue.nextStream().sendWelcome(1)
+		stream.sendGrant(newGrant(t, 1, postRequest("/")))
+		mustReceive(t, "the call", callStarted)
+		edge.StopAccepting()
+		if got := stream.awaitCapacity(); got != 0 {
+			t.Errorf("capacity = %d, want 0", got)
+		}
+		lateGrant := newGrant(t, 2, postRequest("/"))
+		stream.sendGrant(lateGrant)
+		released := stream.awaitResult()
+		checkResult(t, released, lateGrant, outcomeReleased, 0, "the edge is not accepting calls")
+		stream.sendAck(released, wire.Code_CODE_OK)
+		close(unblock)
+		result := stream.awaitResult()
+		stream.sendAck(result, wire.Code_CODE_OK)
+		if got, want := describeResult(result), "status 200"; !strings.HasPrefix(got, want) {
+			t.Errorf("result of the held attempt = %q, want %q", got, want)
+		}
 	})
 }
