@@ -92,7 +92,7 @@ type WorkloadState struct {
 	RememberedDependsOn []string `json:"rememberedDependsOn,omitempty"`
 	// UnreachableReason says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	UnreachableReason string `json:"unreachable,omitempty"`
-	// MissingPath is a bind source without which it is not started. Unlike SetupErrors, any caller may see it.
+	// MissingPath is a bind source without which it is not started. It is among the SetupErrors too.
 	MissingPath string `json:"missingPath,omitempty"`
 	// SharesHostAddress is set if its replicas use the address of their host or of another container.
 	SharesHostAddress bool `json:"sharesAddress,omitempty"`

@@ -68,7 +68,11 @@ func (h *Handler) writeNoReplicaError(
 		p.Detail = f.Name() + " cannot start because its configuration is invalid. " + info.ExplainCommand(f.Name()) +
 			" lists each problem and how to fix it."
 		if path := f.Record().GetMissingPath(); path != "" {
-			p.Detail = f.Name() + " is not started, because the path " + path + " is missing. " +
+			subject := "a path that it mounts"
+			if info.Caller.May(access.SeeFailures) {
+				subject = "the path " + path
+			}
+			p.Detail = f.Name() + " is not started, because " + subject + " is missing. " +
 				"Its owner can mount the disk, or run `docker compose up -d` to start it without its data."
 		}
 	case errors.Is(err, replica.ErrUnreachable):

@@ -137,7 +137,12 @@ func TestSiteWaitsForItsDisk(t *testing.T) {
 	v := startVisitor(t, siteURL)
 	docker(t, "restart", proxyContainer)
 	awaitOutput(t, "doctor", dataDir, true)
-	awaitSite(t, http.StatusServiceUnavailable, dataDir)
+	awaitSite(t, http.StatusServiceUnavailable, "a path that it mounts is missing")
+	for _, url := range []string{siteURL, publicURL + "/status-functions", publicURL + "/status-function/wiki"} {
+		if got := visitOnce(t.Context(), url); strings.Contains(got.body, mountPoint) {
+			t.Errorf("a visitor of %s got %s, want no path of the host", url, got.body)
+		}
+	}
 	awaitSite(t, http.StatusServiceUnavailable, "up -d")
 	if _, err := os.Stat(dataDir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("error of stat below the mount point = %v, want that nothing exists there", err)

@@ -49,7 +49,8 @@ type containerInfo struct {
 	// isOnlyListed means that it cannot be inspected, so only its name, labels, networks and status are known.
 	isOnlyListed bool
 
-	missing engine.MissingPath // set only while it is stopped
+	missing           engine.MissingPath // set only while it is stopped
+	hasUncheckedPaths bool               // the first sync could not wait until missing was known
 
 	problems []string // why it cannot be a function
 	warnings []string // likely misconfigurations, each with its fix

@@ -4,6 +4,8 @@ import (
 	"context"
 	"log/slog"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
@@ -18,6 +20,8 @@ type inspector struct {
 	namespace    string
 	own          *ownContainer
 	networkCache engine.NetworkCache
+	// pathDeadline is set during the first sync of a connection, which every function waits for.
+	pathDeadline atomic.Pointer[time.Time]
 }
 
 func newInspector(o Options, e *engine.Client, own *ownContainer) *inspector {
@@ -50,12 +54,24 @@ func (in *inspector) inspect(ctx context.Context, id string) (*containerInfo, er
 			info.state.WasStopRequested = in.engine.IsStoppedByRequest(ctx, id)
 		}
 		if info.isStopped() {
-			info.missing = in.engine.FindMissingPath(ctx, inspected)
+			in.checkPaths(ctx, info)
 		}
 		info.problems = append(info.problems, in.reconnect(ctx, info)...)
 		return info, in.keepApartFromNamesake(ctx, info)
 	}
 	return info, nil
+}
+
+// checkPaths finds out whether a path that a stopped container mounts is missing. The engine does not respond while the
+// path's network share is silent.
+func (in *inspector) checkPaths(ctx context.Context, info *containerInfo) {
+	if deadline := in.pathDeadline.Load(); deadline != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, *deadline)
+		defer cancel()
+	}
+	info.missing = in.engine.FindMissingPath(ctx, info.inspected)
+	info.hasUncheckedPaths = ctx.Err() != nil
 }
 
 // keepApartFromNamesake gives a container its capitals back, and so an invalid name, if it would otherwise become a

@@ -161,6 +161,9 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	}
 	d.mu.Unlock()
 	slices.Sort(ids)
+	if isFirstSyncOfConnection {
+		d.inspector.pathDeadline.Store(new(time.Now().Add(engine.MaxSyncStall)))
+	}
 	refreshed := make(chan struct{})
 	d.wg.Go(func() {
 		defer close(refreshed)
@@ -174,6 +177,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	case <-refreshed:
 	case <-stalled: // the remaining inspections continue in the background
 	}
+	d.inspector.pathDeadline.Store(nil)
 	d.syncExecs(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -211,6 +215,8 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	for _, w := range d.inventory.workloads {
 		d.reconcile(w)
 	}
+	unchecked := d.inventory.containersWhere(func(info *containerInfo) bool { return info.hasUncheckedPaths })
+	d.scheduleRefresh(ctx, unchecked...)
 	d.opts.Log.Info("containers synced",
 		"functions", len(d.inventory.workloadByName), "containers", len(d.inventory.workloadByContainer))
 	return nil

@@ -1,10 +1,15 @@
 package dockeragent
 
 import (
+	"encoding/json"
+	"errors"
+	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
@@ -56,5 +61,40 @@ func TestFullSyncSkipsOnlyUnchangedSleepingContainers(t *testing.T) {
 		if !slices.Equal(got, test.wantInspected) {
 			t.Errorf("%s: %q are inspected, want %q", name, got, test.wantInspected)
 		}
+	}
+}
+
+// The engine does not answer the question for a path while its network share is silent.
+func TestFirstSyncDoesNotWaitForSilentShare(t *testing.T) {
+	t.Parallel()
+	media := containerOnNetwork("home", "media", "bridge")
+	media.State.Status = container.StateExited
+	media.Mounts = []container.MountPoint{{Type: mount.TypeBind, Source: "/mnt/nas/media", RW: true}}
+	hasSynced := make(chan struct{})
+	d := newDriverWithFakeEngine(t, func(w http.ResponseWriter, r *http.Request) {
+		var response any
+		switch path := r.URL.Path; {
+		case strings.HasSuffix(path, "/version"):
+			response = map[string]any{"Os": "linux", "Components": []any{map[string]any{"Name": "Engine"}}}
+		case strings.HasSuffix(path, "/containers/json"):
+			response = []container.Summary{{ID: media.ID, Labels: media.Config.Labels}}
+		case strings.HasSuffix(path, "/json"):
+			response = media
+		case strings.HasSuffix(path, "/containers/create"):
+			<-hasSynced
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusBadRequest)
+			response = map[string]string{"message": "bind source path does not exist: /mnt/nas/media"}
+		}
+		_ = json.NewEncoder(w).Encode(response) // the agent may have stopped waiting
+	})
+	d.rootCtx = t.Context()
+	if err := errors.Join(d.engine.DetectPodman(t.Context()), d.syncAll(t.Context(), true)); err != nil {
+		t.Errorf("the first sync failed: %v", err)
+	}
+	close(hasSynced)
+	d.wg.Wait()
+	if got, want := d.publishedState.Workload("media").MissingPath, "/mnt/nas/media"; got != want {
+		t.Errorf("MissingPath after the share has responded = %q, want %q", got, want)
 	}
 }
