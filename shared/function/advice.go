@@ -1,6 +1,7 @@
 package function
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strings"
@@ -62,4 +63,21 @@ func IsSlimFaasImage(image string) bool {
 	name, _, _ = strings.Cut(name, ":")
 	return name == "slimfaas" ||
 		(path.Base(repository) == "slimfaas" && slices.Contains([]string{"edge", "queue", "scaler", "allinone"}, name))
+}
+
+// PostgresCheckWarning is the start of the warning text for PostgreSQL behind a TCP port, without a check of its own.
+// The line to add follows it.
+const PostgresCheckWarning = "PostgreSQL opens its port before it accepts queries, so the connection that wakes it " +
+	`can fail with "the database system is starting up"; add `
+
+// NeedsPostgresCheck reports whether a connection can wake the function, and it is PostgreSQL by its port or by
+// isPostgres, which the caller derives from its image or command.
+func (s *Specification) NeedsPostgresCheck(isPostgres bool) bool {
+	const postgresPort = 5432
+	if s.ReplicasMin > 0 || (s.Health != nil && s.Health.Path != "") {
+		return false
+	}
+	return slices.ContainsFunc(s.Listen, func(p ListenPort) bool {
+		return p.TCP && (isPostgres || cmp.Or(p.ReplicaPort, s.Port) == postgresPort || p.Port == postgresPort)
+	})
 }

@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -31,5 +32,18 @@ func (b *manifestBuilder) warnOfJobDependencies(m *Manifest, tree *node) {
 		}
 		slices.Sort(dependencies)
 		check("jobs", j.Name, slices.Compact(dependencies))
+	}
+}
+
+// warnOfUncheckedPostgres adds a warning for each PostgreSQL that would get connections before it is ready.
+func (b *manifestBuilder) warnOfUncheckedPostgres(m *Manifest, tree *node) {
+	isServer := func(word string) bool { return filepath.Base(word) == "postgres" }
+	for _, f := range m.Functions {
+		isPostgres := slices.ContainsFunc(f.Command, isServer) // it often follows a wrapper
+		hasCheck := len(f.HealthCommand) > 0 || (!f.Guessed && f.Health.Path != "")
+		if !hasCheck && f.Spec.NeedsPostgresCheck(isPostgres) {
+			m.Warnings = append(m.Warnings, b.problemAt(tree.get("functions").get(f.Name), "functions."+f.Name,
+				function.PostgresCheckWarning+`health: {command: [pg_isready, -h, 127.0.0.1, -p, "{port}"]}`))
+		}
 	}
 }

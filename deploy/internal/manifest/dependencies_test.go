@@ -33,3 +33,23 @@ jobs:
 		}
 	}
 }
+
+func TestPostgresWithoutItsCheckIsAWarning(t *testing.T) {
+	t.Parallel()
+	const listens = ", annotations: {SlimFaas/Listen: 15432/tcp}"
+	for definition, want := range map[string]int{
+		"command: [/usr/bin/postgres]" + listens:                         1,
+		"command: [postgres], health: {tcp: true}" + listens:             1,
+		"command: ./db.sh, annotations: {SlimFaas/Listen: 5432/tcp}":     1,
+		"command: [postgres], health: {command: [pg_isready]}" + listens: 0,
+		"command: [redis-server]" + listens:                              0,
+	} {
+		m, err := ReadText("/m.yaml", []byte("functions: {db: {"+definition+"}}"), nil)
+		if err != nil {
+			t.Fatalf("ReadText(%s) failed: %v", definition, err)
+		}
+		if len(m.Warnings) != want || (want > 0 && !strings.Contains(m.Warnings[0].Text, "pg_isready")) {
+			t.Errorf("Warnings for %s = %v, want %d about pg_isready", definition, m.Warnings, want)
+		}
+	}
+}

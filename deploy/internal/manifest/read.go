@@ -152,6 +152,7 @@ func (b *manifestBuilder) readManifest(tree *node, dir string) *Manifest {
 	b.checkPorts(m, tree)
 	b.checkGroupDependencies(m, tree.get("functions"))
 	b.warnOfJobDependencies(m, tree)
+	b.warnOfUncheckedPostgres(m, tree)
 	return m
 }
 

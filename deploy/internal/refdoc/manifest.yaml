@@ -94,7 +94,7 @@ sections:
       - name: functions.NAME.health.tcp
         type: boolean or port
         default: "false"
-        description: Only checks that the port accepts connections. Use it for databases.
+        description: Only checks that the port accepts connections. PostgreSQL opens its port too early, and needs `health.command`.
       - name: functions.NAME.health.command
         type: string or list
         description: A command that exits with status 0 when the replica is ready, such as `[pg_isready, -h, 127.0.0.1, -p, "{port}"]`. It runs once the port is open, in the function's directory and environment. `{port}` and `PORT` are the port on which the replica listens.

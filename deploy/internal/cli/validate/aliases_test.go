@@ -12,7 +12,7 @@ func TestNameThatResolvesToSlimFaasAndToAFunction(t *testing.T) {
   slimfaas: {image: slimfaas/slimfaas, networks: {default: {aliases: [db]}, backend: }}
   app: {depends_on: [%[1]s]}
   empty:
-  %[1]s: {labels: {SlimFaas/Function: "true", SlimFaas/Listen: 5432/tcp}, %[2]s}
+  %[1]s: {labels: {SlimFaas/Function: "true", SlimFaas/Listen: 6379/tcp}, %[2]s}
 `
 	for _, c := range []struct {
 		service, keys string

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"path"
 	"slices"
 	"strconv"
@@ -14,11 +15,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/lazyregexp"
+	"github.com/slimfaas/slimfaas/shared/util/userinput"
 )
 
 // databaseImage matches the last part of the name of a well-known database's image.
-var databaseImage = lazyregexp.MustCompile(`^(postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb|mysql|` +
+var databaseImage = lazyregexp.MustCompile(`^(` + postgresNames + `|mysql|` +
 	`mysql-server|mariadb|mongo(db)?|redis|valkey|memcached)([:@]|$)`)
+
+const postgresNames = `postgres(ql)?|postgis|pgvector|pgvecto-rs|timescaledb`
+
+// postgresImage is like databaseImage, for PostgreSQL alone.
+var postgresImage = lazyregexp.MustCompile(`^(` + postgresNames + `)([:@]|$)`)
 
 // composeProject is a Compose file, with the dependencies that the Docker agent would derive from it.
 type composeProject struct {
@@ -166,10 +173,17 @@ func tcpPorts(list *yaml.Node) (ports []int) {
 	return ports
 }
 
+// ports returns the TCP ports that a service exposes or publishes, sorted.
+func (p *composeProject) ports(name string) []int {
+	ports := slices.Concat(tcpPorts(p.field(name, "expose")), tcpPorts(p.field(name, "ports")))
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
 // describe returns a line with a function's port and dependencies.
 func (p *composeProject) describe(name string) string {
 	spec := p.services[name].Spec
-	number := spec.ContainerPort(slices.Concat(tcpPorts(p.field(name, "expose")), tcpPorts(p.field(name, "ports"))))
+	number := spec.ContainerPort(p.ports(name))
 	port := fmt.Sprint("port ", number)
 	switch {
 	case p.isPrivate(name):
@@ -206,6 +220,8 @@ func (r *Report) checkComposeProject(p *composeProject) {
 		}
 		r.Functions = append(r.Functions, p.describe(name))
 		r.checkOptionalDependencies(p, name)
+		r.checkPortChoice(p, name)
+		r.checkClones(p, name)
 		if first, isTaken := firstServices[p.functionName(name)]; isTaken {
 			r.warnSharedFunctionName(p, name, first)
 		} else {
@@ -221,6 +237,10 @@ func (r *Report) checkComposeProject(p *composeProject) {
 		line := p.field(name, "labels").Line
 		check := p.field(name, "healthcheck")
 		hasCheck := len(check.Content) > 0 && decodeStringMap(check)["disable"] != "true"
+		r.checkTraefikRouters(p, name)
+		if !hasCheck && spec.NeedsPostgresCheck(postgresImage.MatchString(path.Base(p.field(name, "image").Value))) {
+			r.addWarning(line, name, function.PostgresCheckWarning+"healthcheck: {test: [CMD, pg_isready, -h, 127.0.0.1]}")
+		}
 		needsNoCheck := spec.Health != nil && spec.Health.None
 		if isNeeded[name] && p.isPrivate(name) && !hasCheck && !needsNoCheck {
 			r.addWarning(line, name, "it is a dependency on a private network, so unless its image has a health check, it "+
@@ -234,6 +254,91 @@ func (r *Report) checkComposeProject(p *composeProject) {
 				"name it in the depends_on: of its application, and apply that with docker compose up -d --force-recreate")
 		}
 	}
+}
+
+// checkPortChoice warns if SlimFaas has to guess which of several ports serves the calls.
+func (r *Report) checkPortChoice(p *composeProject, name string) {
+	spec, ports := p.services[name].Spec, p.ports(name)
+	isWebServer := slices.Equal(ports, []int{80, 443})
+	if spec.Port == 0 && len(ports) > 1 && !isWebServer && !p.isPrivate(name) {
+		r.addWarning(p.field(name, "labels").Line, name, fmt.Sprintf("it has the ports %s, and SlimFaas guesses %d; "+
+			"name the right one in the label %s", strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ", "),
+			spec.ContainerPort(ports), function.AnnotationPort))
+	}
+}
+
+// checkTraefikRouters warns about each router in a function's labels that leads to its own container.
+func (r *Report) checkTraefikRouters(p *composeProject, name string) {
+	labels := map[string]string{}
+	for key, value := range p.labels(name) {
+		labels[strings.ToLower(key)] = strings.ToLower(value) // Traefik ignores the case of keys
+	}
+	if labels["traefik.enable"] == "false" {
+		return
+	}
+	keys := slices.Sorted(maps.Keys(labels))
+	for _, key := range keys {
+		parts := strings.Split(key, ".") // traefik.http.routers.NAME.rule
+		if len(parts) != 5 || parts[0] != "traefik" || parts[2] != "routers" || parts[4] != "rule" {
+			continue
+		}
+		serviceKey := strings.TrimSuffix(key, "rule") + "service"
+		service := strings.TrimSuffix(labels[serviceKey], "@docker")
+		prefix := "traefik." + parts[1] + ".services."
+		if service != "" {
+			prefix += service + "."
+		}
+		isOwn, hasURL := service == "", false
+		for _, other := range keys {
+			if strings.HasPrefix(other, prefix) {
+				isOwn = true
+				hasURL = hasURL || strings.HasSuffix(other, ".loadbalancer.server.url")
+			}
+		}
+		if isOwn && !hasURL {
+			r.addWarning(p.field(name, "labels").Line, name, "the Traefik router "+parts[3]+" leads to its container, so "+
+				"its requests bypass SlimFaas and do not wake it; route to SlimFaas instead (docs/guides/home-server.md)")
+		}
+	}
+}
+
+// checkClones warns if a function's labels ask for more replicas than Compose creates, and a volume prevents clones.
+func (r *Report) checkClones(p *composeProject, name string) {
+	spec := p.services[name].Spec
+	wanted := spec.ActiveReplicas()
+	if scale := spec.Scale; scale != nil && !scale.Suggest && (scale.Target != nil || len(scale.Triggers) > 0) {
+		wanted = max(wanted, *cmp.Or(scale.ReplicaMax, new(math.MaxInt)))
+	}
+	replicas := cmp.Or(mappingValue(p.field(name, "deploy"), "replicas"), p.field(name, "scale")).Value
+	created, err := strconv.Atoi(cmp.Or(replicas, "1"))
+	allowsSharing := strings.EqualFold(userinput.Unquote(p.labels(name)[function.AnnotationCloneSharedVolumes]), "true")
+	if err != nil || wanted <= max(created, 1) || allowsSharing {
+		return
+	}
+	volumes := p.field(name, "volumes")
+	for _, entry := range volumes.Content {
+		if source := writableSource(entry); source != "" {
+			r.addWarning(volumes.Line, name, fmt.Sprintf("it gets none of the clones that its labels ask for, because all "+
+				`replicas would write to %s; mount that with :ro, or if sharing it is safe, add the label %s: "true"`,
+				source, function.AnnotationCloneSharedVolumes))
+			return
+		}
+	}
+}
+
+// writableSource returns the volume or path of an entry of `volumes`, unless it is read-only or anonymous.
+func writableSource(entry *yaml.Node) string {
+	if entry.Kind == yaml.MappingNode {
+		if fields := decodeStringMap(entry); fields["read_only"] != "true" && fields["type"] != "image" {
+			return fields["source"]
+		}
+		return ""
+	}
+	source, options, hasSource := strings.CutLast(entry.Value, ":")
+	if !hasSource || slices.Contains(strings.Split(options, ","), "ro") {
+		return ""
+	}
+	return source
 }
 
 // checkOptionalDependencies warns about required: false, which Compose does not record on the container.

@@ -17,14 +17,14 @@ func TestPortFindings(t *testing.T) {
 			"metadata: {name: s, annotations: {SlimFaas/TargetFunction: %q}}\nspec: {%s}\n", target, spec)
 	}
 	for _, c := range []struct{ file, want string }{
-		{compose("SlimFaas/Listen: 5432/tcp", "SlimFaas/Listen: '8080'"), ""},
+		{compose("SlimFaas/Listen: 6379/tcp", "SlimFaas/Listen: '8080'"), ""},
 		{compose("SlimFaas/Listen: 53/udp", ""), `2: a: SlimFaas/Listen="53/udp": expected /tcp or /http; UDP`},
-		{compose("SlimFaas/Listen: 5432/tcp", "SlimFaas/Listen: '5432'"), "3: b: warning: SlimFaas/Listen: a also claims"},
+		{compose("SlimFaas/Listen: 6379/tcp", "SlimFaas/Listen: '6379'"), "3: b: warning: SlimFaas/Listen: a also claims"},
 		{compose("SlimFaas/Listen: 80/tcp, SlimFaas/RequireKey: 'true'", ""), "would bypass SlimFaas/RequireKey"},
 		{compose("SlimFaas/TcpAllowFrom: 10.0.0.1/8", ""), "such as 10.0.0.0/8"},
 		{compose("SlimFaas/TargetFunction: b", ""), "belongs on the Kubernetes Service"},
-		{service("db", "ports: [{name: tcp, port: 5432}]"), ""},
-		{service("db", "ports: [{port: 5432}]"), "warning: Service s has the unnamed port 5432"},
+		{service("db", "ports: [{name: tcp, port: 6379}]"), ""},
+		{service("db", "ports: [{port: 6379}]"), "warning: Service s has the unnamed port 6379"},
 		{service("db", "ports: [{port: 80, appProtocol: http}]"), ""},
 		{service("db", "sessionAffinity: ClientIP"), "warning: Service s has sessionAffinity"},
 		{service("db", "ports: [{name: a, port: 1, targetPort: 8}, {name: b, port: 2, targetPort: b}]"), "ingress-nginx"},
