@@ -108,6 +108,8 @@ type WorkloadState struct {
 	NeededByClient string `json:"neededByClient,omitempty"`
 	// HeldByDeployment says why an unfinished deployment keeps the function from starting, and what to run.
 	HeldByDeployment string `json:"heldByDeployment,omitempty"`
+	// IsAbsent is set for a short while after the function has lost its last container, which may be replaced.
+	IsAbsent bool `json:"absent,omitempty"`
 	// AmbiguousNames are the DNS names that its Compose project shares with another one.
 	AmbiguousNames []LocalAmbiguousName `json:"ambiguousNames,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.

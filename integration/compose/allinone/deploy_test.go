@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
 // deployedFile has a database, a migration, an application, and an nginx in front of it. Each project replaces the @ in
@@ -335,4 +337,25 @@ func deploySideBySide(t *testing.T, histories [][]release) {
 		})
 	}
 	wg.Wait()
+}
+
+func TestCallsWaitWhileAContainerIsReplaced(t *testing.T) {
+	testkit.SkipIfShort(t)
+	startOnProxyNetwork(t)
+	p := startProject(t, "shop", projectHeader+`  shop: {<<: *demo, labels: {SlimFaas/Function: "true"}}`)
+	eventually(t, "shop responds", helloCheck(t, "shop"))
+	p.compose("down")
+	awaitOutput(t, "explain shop", "calls wait up to 30 s", true)
+	v := startVisitor(t, publicURL+"/function/shop/hello/x")
+	status, body, header := sendRequest(t, http.MethodPost, "/async-function/shop/hello/later")
+	if status != http.StatusAccepted {
+		t.Fatalf("an async call got %d %s, want 202", status, body)
+	}
+	p.compose("up", "-d")
+	expectCallSucceeded(t, header.Get("SlimFaas-Element-Id"))
+	for _, got := range v.finish() {
+		if got.status != http.StatusOK {
+			t.Errorf("a visitor got %d %s, want 200", got.status, got.body)
+		}
+	}
 }

@@ -102,10 +102,11 @@ func (a *App) checkRelease(ctx context.Context, name string) (problem string, er
 			"and delete the schedules with DELETE /job-schedules/" + jobName + "/ID. Then remove the container", nil
 	}
 	usage, err := a.queue.NameUsage(ctx, name)
+	owner := a.workloads.Snapshot().Functions[name]
 	switch {
 	case err != nil:
 		return "", err
-	case usage[name].GetHasCalls() && a.workloads.Snapshot().Functions[name] == nil:
+	case usage[name].GetHasCalls() && (owner == nil || owner.IsAbsent):
 		var suggest wire.Suggester // commands do not translate the names of Compose services
 		return fmt.Sprintf("unfinished calls or dead letters are stored under it. Start its project to process "+
 			"them, or cancel the calls with %s. If there are dead letters, run %s",

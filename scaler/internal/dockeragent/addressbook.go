@@ -84,6 +84,12 @@ func (w *workload) currentClaim() addressClaim {
 	}
 }
 
+// grantedAddresses returns the addresses that w claims and gets.
+func (w *workload) grantedAddresses() []names.Address {
+	isRefused := func(address names.Address) bool { return w.refusals[address] != "" }
+	return slices.DeleteFunc(slices.Clone(w.claim.addresses), isRefused)
+}
+
 // assignment is the result of addressBook.assign.
 type assignment struct {
 	changed     []*workload // the claimants whose claims or refusals have changed

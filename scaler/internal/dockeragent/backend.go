@@ -101,6 +101,8 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 func (d *Driver) findScalable(name string) (*workload, error) {
 	w := d.inventory.workloadByName[name]
 	switch {
+	case d.publisher.absences[name] != nil:
+		return nil, fmt.Errorf("%w: %s", agentapi.ErrInvalid, absenceReason)
 	case w == nil || w.planner.IsOrphaned():
 		return nil, agentapi.ErrUnknownFunction
 	case d.shuttingDown:

@@ -36,7 +36,8 @@
 //   - naming gives functions and jobs their names, and addressBook gives functions their host names and ports.
 //   - deployments knows which containers are left to Compose or an updater.
 //   - dependencies knows who needs a function.
-//   - publisher combines all that into the state that scalers watch.
+//   - publisher combines all that into the state that scalers watch. It keeps a function for 30 seconds after its
+//     last original has gone (absences.go).
 //
 // # Order of locks
 //

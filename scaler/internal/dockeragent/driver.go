@@ -114,6 +114,7 @@ func New(o Options) (*Driver, error) {
 		jobDependencies: map[compose.Key]*derivedDependencies{},
 	}
 	d.publisher = &publisher{
+		mu:             &d.mu,
 		log:            o.Log,
 		publishedState: d.publishedState,
 		own:            d.own,
@@ -121,6 +122,7 @@ func New(o Options) (*Driver, error) {
 		inventory:      d.inventory,
 		naming:         d.naming,
 		dependencies:   d.dependencies,
+		absences:       map[string]*absence{},
 	}
 	d.readiness = readiness.NewMonitor(engineClient, o.Log, &d.mu, &d.wg)
 	d.runs = runs.NewManager(runs.Options{

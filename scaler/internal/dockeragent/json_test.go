@@ -82,6 +82,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	d.reconcile(shop) // no change, so no event
 	d.updateContainer("shop", nil, true)
 	d.reconcile(shop)
+	d.publisher.endAbsence(d.publisher.absences["shop"])
 	for len(watcher.Next) > 0 {
 		transcript.Write(<-watcher.Next)
 	}
@@ -89,7 +90,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 		t.Errorf("revisions start at %d, so the next agent may reuse one", initialRevision)
 	}
 	text := transcript.Bytes()
-	for i := range uint64(5) {
+	for i := range uint64(6) {
 		text = bytes.ReplaceAll(text, fmt.Append(nil, initialRevision+i), fmt.Appendf(nil, "START+%d", i))
 	}
 	testkit.CompareGolden(t, "functions.txt", string(text))

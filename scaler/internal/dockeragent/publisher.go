@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/slimfaas/slimfaas/scaler/agent/agentstate"
@@ -16,6 +17,7 @@ import (
 
 // publisher combines what the other parts know of a function into the state that scalers watch. Driver.mu guards it.
 type publisher struct {
+	mu             sync.Locker // Driver.mu, for timers
 	log            *slog.Logger
 	publishedState *agentstate.Functions
 	own            *ownContainer
@@ -24,16 +26,19 @@ type publisher struct {
 	naming         *naming
 	dependencies   *dependencies
 
-	vacantHosts []string // as last published
+	vacantHosts []string            // as last published
+	absences    map[string]*absence // by function name
 }
 
 // publish makes a function's state visible to the connected scalers, and logs new problems and
 // warnings. The caller holds Driver.mu.
 func (p *publisher) publish(w *workload) {
 	if w.planner.IsOrphaned() {
-		p.publishedState.PublishDeleted(w.orphansToWire())
+		p.withdraw(w)
 		return
 	}
+	p.settleAbsences(w)
+	w.publishedAddresses = w.grantedAddresses()
 	w.planner.IsOneShot = p.dependencies.graph().services[w.functionName].IsOneShot
 	previousState, state := p.publishedState.Workload(w.functionName), w.toWire()
 	p.dependencies.resolveDependsOn(w, state.Annotations)
@@ -104,7 +109,7 @@ func (p *publisher) busyReason(w *workload, now time.Time) string {
 	return ""
 }
 
-// unpublish removes w's function. The caller holds Driver.mu.
+// unpublish removes w's function at once, because it gets another name. The caller holds Driver.mu.
 func (p *publisher) unpublish(w *workload) {
 	p.publishedState.Delete(w.functionName)
 	p.inventory.removeName(w)

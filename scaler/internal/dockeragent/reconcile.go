@@ -113,6 +113,7 @@ func (d *Driver) removeWorkload(w *workload) {
 	if d.hasSynced {
 		d.assignAddresses()
 	}
-	d.publisher.unpublish(w)
+	d.publisher.withdraw(w)
+	d.inventory.removeName(w)
 	d.republishAll()
 }

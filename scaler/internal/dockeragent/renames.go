@@ -51,8 +51,12 @@ func (r renames) formerNames() map[string]string {
 	return formerNames
 }
 
-// isBeingReplaced reports whether a tool has just renamed one of w's containers. The caller holds Driver.mu.
+// isBeingReplaced reports whether a tool has just renamed one of w's containers, or created one in place of the last.
+// The caller holds Driver.mu.
 func (inv *inventory) isBeingReplaced(w *workload) bool {
+	if time.Since(w.returnedAt) < compose.GracePeriod {
+		return true
+	}
 	for _, info := range w.containers {
 		if info.state.IsBeingRecreated || time.Now().Before(inv.renames.holdFor(info).Until) {
 			return true

@@ -39,6 +39,9 @@ type workload struct {
 	// claim and refusals are as of the last assignAddresses.
 	claim    addressClaim
 	refusals map[names.Address]string
+
+	publishedAddresses []names.Address // its grantedAddresses when it was last published with an original
+	returnedAt         time.Time       // when it ended its absence, or zero
 }
 
 // primaryContainer returns the first of the user's containers, whose labels configure the function, or nil.
