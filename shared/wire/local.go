@@ -198,6 +198,9 @@ type LocalReplica struct {
 	// Unschedulable is set if the replica cannot be created, like an unschedulable pod, so that requesting more
 	// replicas would not help. Detail has the reason.
 	Unschedulable bool `json:"unplaced,omitempty"`
+	// IsOldClone is set if it serves an earlier release during a deployment. It does not count among the desired
+	// replicas, and runs until LocalScale.Victims names it.
+	IsOldClone bool `json:"oldClone,omitempty"`
 	// StartedUnixMs is when its container last started. It is 0 if that is unknown.
 	StartedUnixMs int64 `json:"startedUnixMs,omitempty"`
 	// AwaitsDisconnect is set if the agent has decided by itself to stop the replica, and briefly delays the stop

@@ -17,6 +17,7 @@ const (
 	CannotWake        Kind = "cannot-wake"
 	StoppedByUser     Kind = "stopped-manually"
 	KilledAtStops     Kind = "killed-at-stops"
+	OldRelease        Kind = "old-release"
 )
 
 // describeScalerNotes puts the leading scaler's notes into words. It skips the kinds of later releases.
@@ -62,6 +63,11 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 					"If it needs more time, raise its `stop_grace_period`."
 			case wire.NoteKind_NOTE_KIND_FOLLOWERS_STOPPED:
 				note = describeStoppedFollowers(n, in.Suggest)
+			case wire.NoteKind_NOTE_KIND_OLD_RELEASE:
+				note.Kind = OldRelease
+				note.Text = name + " is served by clones of its previous release, because the new one is not ready."
+				note.Reason = formatDetail("Cause: ", cmp.Or(n.GetDetail(), "it is still starting"))
+				note.Remedy = "If that lasts, deploy a working release. The old clones do not return after a sleep."
 			case wire.NoteKind_NOTE_KIND_RUN_NOT_CREATED:
 				if isReportedAsWaiting(in.Schedules, n.GetJob()) {
 					continue

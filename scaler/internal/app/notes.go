@@ -1,12 +1,14 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
@@ -50,6 +52,9 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 		if container := functions[name].RegularlyKilled; container != "" {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KILLED_AT_STOPS, Function: name, Detail: container})
 		}
+		if cause, ok := servesOldRelease(functions[name].Replicas); ok {
+			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_OLD_RELEASE, Function: name, Detail: cause})
+		}
 		if functions[name].CompetesWithKEDA {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KEDA_CONFLICT, Function: name})
 		}
@@ -66,4 +71,19 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 		addUnknown("", name, byJob[name])
 	}
 	return notes
+}
+
+// servesOldRelease reports whether old clones are the only ready replicas, and why a new one is not, if that is known.
+func servesOldRelease(replicas []orchestrator.Replica) (cause string, ok bool) {
+	for i := range replicas {
+		switch r := &replicas[i]; {
+		case r.IsOldClone:
+			ok = ok || r.Phase == orchestrator.Ready
+		case r.Phase == orchestrator.Ready:
+			return "", false
+		default:
+			cause = cmp.Or(cause, r.Detail)
+		}
+	}
+	return cause, ok
 }

@@ -43,8 +43,14 @@ func (t *leaderTerm) advanceDrain(
 	if st.scalingHistory != nil {
 		meanCallDuration = st.scalingHistory.MeanCallDuration()
 	}
-	reason := st.decision.StopReason()
+	oldClones := st.oldClonesToStop(f)
+	candidates := t.drainCandidates(now, f, st, currentScale, oldClones)
+	reason, target, current := st.decision.StopReason(), st.decision.Replicas, currentScale.DesiredReplicas+len(oldClones)
 	limits := t.drainLimits(reason, st.operatorTimeout)
+	if len(oldClones) > 0 && st.decision.Replicas >= currentScale.DesiredReplicas { // nothing else stops
+		reason, target, current = drain.RollingRestart, len(candidates)-len(oldClones), len(candidates)
+		limits = t.drainLimits(reason, nil)
+	}
 	if st.turn.Holder != "" && reason == drain.GroupSwitch { // serving would prolong its overlap with the holder
 		limits.Serves = false
 	}
@@ -57,9 +63,9 @@ func (t *leaderTerm) advanceDrain(
 	}
 	next, action, waitingFor := drain.Step(st.drain, drain.Input{
 		Now:                   now,
-		TargetReplicas:        st.decision.Replicas,
-		DesiredReplicas:       currentScale.DesiredReplicas,
-		Replicas:              t.drainCandidates(now, f, st, currentScale),
+		TargetReplicas:        target,
+		DesiredReplicas:       current,
+		Replicas:              candidates,
 		StopsByOrdinal:        f.Kind == "StatefulSet",
 		StopsUnreadyFirst:     f.StopsUnreadyFirst,
 		NeedsIdleCheck:        st.awaitsIdleChecks(),
@@ -185,12 +191,45 @@ func (t *leaderTerm) longestDrain(st *functionState) time.Duration {
 	return limits.Requests.Timeout + limits.Admitted
 }
 
-// drainCandidates returns the replicas that exist and were not asked to stop. The list is needed only
-// for a shrink, and is nil otherwise.
+// oldClonesToStop returns the clones of earlier releases that are no longer needed, because a replica of the new
+// release is ready or the function goes to sleep. One that has never been ready is not needed while another serves.
+func (st *functionState) oldClonesToStop(f *workload.Function) (victims []drain.Victim) {
+	var isServed, isNewReady bool
+	for i := range f.Replicas {
+		if r := &f.Replicas[i]; r.Phase == orchestrator.Ready && !slices.Contains(st.stoppingReplicas, victimOf(r)) {
+			isServed = true
+			isNewReady = isNewReady || !r.IsOldClone
+		}
+	}
+	for i := range f.Replicas {
+		r := &f.Replicas[i]
+		if !r.IsOldClone || r.Phase == orchestrator.TerminatingOrFailed || slices.Contains(st.stoppingReplicas, victimOf(r)) {
+			continue
+		}
+		if isNewReady || st.decision.Replicas == 0 || (isServed && !r.WasReady) {
+			victims = append(victims, victimOf(r))
+		}
+	}
+	return victims
+}
+
+// countOldClones returns how many of the victims are old clones.
+func countOldClones(f *workload.Function, victims []drain.Victim) (count int) {
+	for i := range f.Replicas {
+		if r := &f.Replicas[i]; r.IsOldClone && slices.Contains(victims, victimOf(r)) {
+			count++
+		}
+	}
+	return count
+}
+
+// drainCandidates returns the replicas that exist and were not asked to stop. Of the old clones, it has only oldClones,
+// which are chosen first. The list is needed only if something is to stop, and is nil otherwise.
 func (t *leaderTerm) drainCandidates(
 	now time.Time, f *workload.Function, st *functionState, currentScale orchestrator.ScaleResult,
+	oldClones []drain.Victim,
 ) []drain.Replica {
-	if st.decision.Replicas >= currentScale.DesiredReplicas {
+	if st.decision.Replicas >= currentScale.DesiredReplicas && len(oldClones) == 0 {
 		return nil
 	}
 	openCalls := t.EdgeLoads.OpenCallsByReplica(f.Name)
@@ -205,12 +244,15 @@ func (t *leaderTerm) drainCandidates(
 		if r.Phase == orchestrator.TerminatingOrFailed || slices.Contains(st.stoppingReplicas, victim) {
 			continue
 		}
+		if r.IsOldClone && !slices.Contains(oldClones, victim) {
+			continue
+		}
 		candidates = append(candidates, drain.Replica{
 			Victim:          victim,
 			Routable:        publisher.IsRoutable(r),
 			OpenCalls:       openCalls[r.Name],
 			IsReady:         r.Phase == orchestrator.Ready,
-			IsBeingReplaced: st.restart.Replaces(victim),
+			IsBeingReplaced: r.IsOldClone || st.restart.Replaces(victim),
 			AwaitsCallbacks: slices.Contains(awaitingCallbacks, r.Name),
 			MayBeWorking:    st.mayBeWorking(now, victim),
 			IdlePassedAt:    st.idlePassedAt(now, victim),

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
 func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
@@ -120,6 +122,58 @@ func TestVanishedEdgeBlocksScaleDownForAMinute(t *testing.T) {
 			if elapsed < 58*time.Second || elapsed > 66*time.Second {
 				t.Errorf("after %s, not after a minute", elapsed)
 			}
+		})
+	})
+}
+
+// withOldClone runs test with the function shop, whose old clone shop-0 is ready, and whose new replica shop-1 is not.
+func withOldClone(t *testing.T, test func(fx *fixture, setNewPhase func(orchestrator.Phase))) {
+	t.Helper()
+	runWithFixture(t, twoEdges, func(fx *fixture) {
+		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/IdleTimeout": "2m"})
+		fx.scaleDirectly("shop", 2)
+		synctest.Sleep(10 * time.Second)
+		setNewPhase := func(phase orchestrator.Phase) {
+			fx.orchestrator.EditWorkload("shop", func(w *orchestrator.Workload) {
+				w.DesiredReplicas = 1
+				w.Replicas[0].IsOldClone = true
+				w.Replicas[1].Phase = phase
+			})
+		}
+		setNewPhase(orchestrator.Starting)
+		_ = fx.runAsLeader(1, func() {
+			fx.sendFullReports()
+			test(fx, setNewPhase)
+		})
+	})
+}
+
+func TestOldCloneDrainsOnlyWhileTheNewReleaseIsReady(t *testing.T) {
+	t.Parallel()
+	withOldClone(t, func(fx *fixture, setNewPhase func(orchestrator.Phase)) {
+		isDraining := func() bool { return strings.Contains(fx.recordSummary("shop"), "DRAINING") }
+		isStopped := func() bool { return len(fx.orchestrator.Get("shop").Replicas) == 1 }
+		fx.edges[0].addCalls("shop", "shop-0", 1)
+		fx.assertNever("drained before the new release is ready", 30*time.Second, isDraining)
+		setNewPhase(orchestrator.Ready)
+		fx.waitUntil("draining", time.Second, isDraining)
+		setNewPhase(orchestrator.NotReady)
+		fx.waitUntil("serving again", time.Second, func() bool { return !isDraining() })
+		setNewPhase(orchestrator.Ready)
+		fx.assertNever("stopped with an open call", time.Minute, isStopped)
+		fx.edges[0].addCalls("shop", "shop-0", -1)
+		fx.waitUntil("only the new replica left", time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
+		if got := fx.orchestrator.Get("shop").Replicas[0].Name; got != "shop-1" {
+			t.Errorf("remaining replica = %s, want shop-1", got)
+		}
+	})
+}
+
+func TestOldCloneDelaysNoSleep(t *testing.T) {
+	t.Parallel()
+	withOldClone(t, func(fx *fixture, _ func(orchestrator.Phase)) {
+		fx.waitUntil("asleep", 2*time.Minute+10*time.Second, func() bool {
+			return fx.requestedReplicas("shop") == 0 && len(fx.orchestrator.Get("shop").Replicas) == 0
 		})
 	})
 }

@@ -54,6 +54,7 @@ type taskResult struct {
 	request        orchestrator.ScaleRequest
 	replicasBefore int // saved because the watch may show the new count before the response arrives
 	victims        []drain.Victim
+	stopsOldClones bool // they stop without a change of the count
 	response       orchestrator.ScaleResult
 	err            error
 	savedActivity  map[string]time.Time // set instead of the other fields when activity was saved
@@ -125,9 +126,11 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 
 // requestScaleDown asks the orchestrator to stop the victims that have no open calls left.
 func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
+	busyOldClones := countOldClones(f, st.drain.Victims) - countOldClones(f, st.drain.Stoppable)
+	remaining := min(st.drain.RemainingReplicas-busyOldClones, st.refreshScale(f).DesiredReplicas)
 	t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 		Function:   f.Name,
-		Replicas:   max(st.decision.Replicas, st.drain.RemainingReplicas),
+		Replicas:   max(st.decision.Replicas, remaining),
 		Victims:    stoppableNames(st.drain),
 		ForceStop:  st.restart.IsReplacing() || st.decisionInput.Paused,
 		Epoch:      t.epoch,
@@ -154,6 +157,7 @@ func (t *leaderTerm) sendScaleRequest(
 	if st.drain != nil {
 		victims = st.drain.Stoppable
 	}
+	stopsOldClones := len(request.Victims) > 0 && countOldClones(f, victims) > 0
 	request.Reason = st.decision.Reason
 	st.scaleRequestInFlight = true
 	t.requestsInFlight++
@@ -170,6 +174,7 @@ func (t *leaderTerm) sendScaleRequest(
 			request:        request,
 			replicasBefore: replicasBefore,
 			victims:        victims,
+			stopsOldClones: stopsOldClones,
 			response:       scaled,
 			err:            err,
 		})
@@ -237,7 +242,7 @@ func (t *leaderTerm) handleResult(result taskResult) {
 		if st.scalingHistory != nil && result.request.Replicas != result.replicasBefore {
 			st.scalingHistory.RecordChange(now, result.replicasBefore, result.request.Replicas, st.decision.Reason)
 		}
-		if len(result.victims) > 0 && result.request.Replicas < result.replicasBefore {
+		if result.stopsOldClones || (len(result.victims) > 0 && result.request.Replicas < result.replicasBefore) {
 			t.totals.CompletedDrains++
 			st.stoppingReplicas, st.stoppingSince = append(st.stoppingReplicas, result.victims...), now
 		}

@@ -80,6 +80,9 @@ func (st *functionState) restartInput(now time.Time, f *workload.Function) resta
 	in.KubectlTarget = strings.ToLower(f.Kind) + "/" + strings.TrimSuffix(f.Name, "."+f.Namespace) + " -n " + f.Namespace
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
+		if r.IsOldClone { // nothing would replace it
+			continue
+		}
 		in.Replicas = append(in.Replicas, restart.Replica{
 			Victim:        victimOf(r),
 			IsReady:       r.Phase == orchestrator.Ready,

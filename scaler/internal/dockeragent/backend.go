@@ -52,7 +52,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, errKeptStopped)
 	}
 	shouldApply, err := d.publishedState.AdmitScale(s)
-	if shouldApply || (err == nil && s.End) {
+	if shouldApply || (err == nil && (s.End || len(s.Victims) > 0)) { // an old clone stops without a change of the count
 		d.opts.Log.Info("scaling function",
 			"fn", s.Function, "from", before.DesiredReplicas, "to", s.Replicas, "epoch", s.Epoch)
 		w.planner.Scale(time.Now(), s.Replicas, s.Victims)

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,14 +30,64 @@ func (info *containerInfo) unclonableReason() string {
 	if strings.EqualFold(userinput.Unquote(info.labels[function.AnnotationCloneSharedVolumes]), "true") {
 		return ""
 	}
+	if source := info.sharedWritableMount(); source != "" {
+		return fmt.Sprintf("it is not scaled beyond the replicas that you started, "+
+			`because all replicas would write to %s; if that is safe, add the label %s: "true"`,
+			source, function.AnnotationCloneSharedVolumes)
+	}
+	return ""
+}
+
+// sharedWritableMount returns a volume or path to which a container and its clones would all write, or "".
+func (info *containerInfo) sharedWritableMount() string {
 	for _, m := range info.inspected.Mounts {
 		if m.RW && (m.Type == mount.TypeBind || (m.Type == mount.TypeVolume && !engine.IsAnonymousVolume(m))) {
-			return fmt.Sprintf("it is not scaled beyond the replicas that you started, "+
-				`because all replicas would write to %s; if that is safe, add the label %s: "true"`,
-				cmp.Or(m.Name, m.Source), function.AnnotationCloneSharedVolumes)
+			return cmp.Or(m.Name, m.Source)
 		}
 	}
 	return ""
+}
+
+// excludesOtherReleases reports whether the container has something that two releases must not use at once.
+func (info *containerInfo) excludesOtherReleases() bool {
+	config := info.inspected.HostConfig
+	hasDevices := len(config.Devices)+len(config.DeviceRequests)+len(config.DeviceCgroupRules) > 0 ||
+		config.Runtime == "nvidia"
+	return hasDevices || info.sharedWritableMount() != "" || info.spec.Group != nil || info.unclonableReason() != ""
+}
+
+// isCalledLike reports whether edges call and probe two containers in the same way. They use the labels of the primary
+// for all replicas.
+func (info *containerInfo) isCalledLike(other *containerInfo) bool {
+	ours, theirs := &info.spec, &other.spec
+	hasSameProtocol := ours.H2C == theirs.H2C && ours.RequiresTLS == theirs.RequiresTLS &&
+		slices.Equal(ours.Listen, theirs.Listen) && slices.Equal(proxyProtocols(ours), proxyProtocols(theirs))
+	return info.port == other.port && hasSameProtocol && reflect.DeepEqual(ours.Health, theirs.Health)
+}
+
+func proxyProtocols(spec *function.Specification) (settings []string) {
+	for _, port := range spec.Listen {
+		settings = append(settings, fmt.Sprint(spec.TCPOptionsFor(port.Port).ProxyProtocol))
+	}
+	return settings
+}
+
+// updateOverlaps tells w's planner which clones may run beside the newest original, which Compose may have only just
+// created. The caller holds Driver.mu.
+func (dp *deployments) updateOverlaps(w *workload) {
+	var newest *containerInfo
+	for _, info := range w.containers {
+		if !info.state.IsClone && (newest == nil || info.createdAt.After(newest.createdAt)) {
+			newest = info
+		}
+	}
+	// Old code must not serve during a migration.
+	allowsOverlap := newest != nil && !newest.excludesOtherReleases() && !dp.HasOneShotStep(newest.compose.Key)
+	for id, info := range w.containers {
+		if info.state.IsClone {
+			w.planner.SetMayOverlap(id, allowsOverlap && !info.excludesOtherReleases() && info.isCalledLike(newest))
+		}
+	}
 }
 
 // cloneSpec returns the spec for a clone of the container, with the given name and replica number.
@@ -49,6 +100,7 @@ func (info *containerInfo) cloneSpec(name string, replicaNumber int) *engine.Con
 		labels[compose.LabelOneOff], labels[compose.LabelNumber] = "True", strconv.Itoa(label.ComposeNumberBase+replicaNumber)
 	}
 	labels[label.SettingsHash] = settingsHash(spec)
+	labels[label.CloneSource] = info.state.ID
 	return spec
 }
 

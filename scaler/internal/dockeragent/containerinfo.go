@@ -80,6 +80,7 @@ func newContainerInfo(c, networkOwner *container.InspectResponse, networks []str
 		Name:             name,
 		IsClone:          labels[label.CloneOf] != "",
 		SettingsHash:     labels[label.SettingsHash],
+		SourceID:         labels[label.CloneSource],
 		Status:           toPlanStatus(c.State),
 		StartedAt:        engine.ParseTime(c.State.StartedAt),
 		ExitedAt:         engine.ParseTime(c.State.FinishedAt),

@@ -4,7 +4,8 @@
 //
 // A function's originals are the containers that its user created. The agent starts and stops them, but never
 // creates or removes them. The first original is the primary, whose labels configure the function. For more
-// replicas, the agent creates clones of the primary.
+// replicas, the agent creates clones of the primary. When Compose replaces the primary, its clones can go on serving
+// until a scaler has drained them.
 //
 // Package plan decides what to do with a function's containers, and package compose which of them are left to a
 // deployment. This package observes the engine, executes the decisions and publishes the result.

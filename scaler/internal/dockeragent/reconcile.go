@@ -27,6 +27,7 @@ func (d *Driver) reconcile(w *workload) {
 		w.planner.UnclonableReason = primary.unclonableReason()
 		if w.hasClone() { // the hash is expensive, and only clones are compared with it
 			w.planner.SettingsHash = primary.cloneSpec("", 0).Options.Config.Labels[label.SettingsHash]
+			d.deployments.updateOverlaps(w)
 		}
 	}
 	now := time.Now()

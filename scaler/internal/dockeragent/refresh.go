@@ -52,8 +52,8 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 		d.opts.Log.Warn("cannot inspect container", "container", engine.ShortID(id), "err", err)
 		info, err = d.inspector.describeUninspectable(ctx, id, err)
 	}
-	if err == nil && (info == nil || info.state.Status == plan.Removing) {
-		d.refreshReplacements(ctx, id)
+	if err == nil {
+		d.refreshReplacements(ctx, id, info)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,13 +73,16 @@ func (d *Driver) refreshContainer(ctx context.Context, id string, fullSync bool,
 	}
 }
 
-// refreshReplacements inspects the unknown containers of a service whose container is being removed. Inspections
-// finish in any order, and a function that disappeared for a moment would fail its waiting calls.
-func (d *Driver) refreshReplacements(ctx context.Context, removedID string) {
+// refreshReplacements inspects the unknown containers of a service whose container is being removed, or has stopped
+// beside its clones. Inspections finish in any order, and the clones would stop if no replacement were known. info is
+// nil if the container is gone.
+func (d *Driver) refreshReplacements(ctx context.Context, id string, info *containerInfo) {
 	d.mu.Lock()
-	removed, w := d.inventory.services[removedID], d.inventory.workloadByContainer[removedID]
+	removed, w := d.inventory.services[id], d.inventory.workloadByContainer[id]
+	hasClone := w != nil && w.hasClone()
 	d.mu.Unlock()
-	if removed == nil || w == nil {
+	isLeaving := info == nil || info.state.Status == plan.Removing || (info.state.Status == plan.Exited && hasClone)
+	if removed == nil || w == nil || !isLeaving {
 		return
 	}
 	// After an error, the replacement's own events still report it.
@@ -180,8 +183,9 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		return
 	}
 	if !info.state.IsClone {
-		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
-			change.previous == nil || change.previous.state.StartedAt.IsZero())
+		isFirstStart := change.previous == nil || change.previous.state.StartedAt.IsZero()
+		isAdded := isFirstStart && info.labels[compose.LabelReplaces] == ""
+		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(), isAdded)
 	}
 	if change.isNewWorkload {
 		d.naming.add(w.service())

@@ -65,6 +65,7 @@ func (w *workload) replicaToWire(r plan.Replica) wire.LocalReplica {
 		Instance:      r.Name,
 		State:         wire.LocalBackoff, // not running; replaced below if it is
 		Unschedulable: r.Phase == plan.Uncreatable,
+		IsOldClone:    r.IsOldClone,
 	}
 	published.SetCondition(r.Condition)
 	info := w.containers[r.ID]

@@ -208,6 +208,9 @@ type Replica struct {
 	// Unschedulable means that a quota or the scheduler has no capacity for the replica, so scaling up would
 	// not help.
 	Unschedulable bool
+	// IsOldClone is true if it serves an earlier release during a deployment on Docker. It does not count among the
+	// desired replicas, and runs until a ScaleRequest names it as a victim.
+	IsOldClone bool
 	// Worker is set for a replica that is a worker. No orchestrator runs it, and it has no address.
 	Worker *Worker
 }

@@ -149,6 +149,14 @@ func (t *Tracker) IsOneShot(service Key) bool {
 	return false
 }
 
+// HasOneShotStep reports whether Compose runs a one-shot service or a pre_start hook before it starts a service.
+func (t *Tracker) HasOneShotStep(service Key) bool {
+	chain := t.chainOf(service)
+	return len(chain.oneShots) > 0 || slices.ContainsFunc(chain.all, func(name string) bool {
+		return !t.startSteps[Key{service.Project, name}].HookAt.IsZero()
+	})
+}
+
 // UpdateDependsOn must follow the appearance or removal of containers, once all are known. It reports whether a
 // service's record has changed.
 func (t *Tracker) UpdateDependsOn() (hasChanged bool) {

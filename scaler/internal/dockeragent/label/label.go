@@ -19,6 +19,7 @@ const (
 
 	CloneOf      = "slimfaas.io/clone-of" // name of the function
 	SettingsHash = "slimfaas.io/spec-hash"
+	CloneSource  = "slimfaas.io/source" // ID of the original
 	CloneNumber  = "slimfaas.io/number"
 	RunID        = "slimfaas.io/run" // the ID that the queue gave the job run
 	JobName      = "slimfaas.io/job" // name of the job

@@ -77,24 +77,6 @@ func (f *Function) cancelForbiddenClones() {
 	}
 }
 
-// replaceStaleClones schedules the replacement of clones (copies of the user's container) whose settings are
-// outdated. If the user's containers are all gone, it schedules the removal of every clone instead.
-func (f *Function) replaceStaleClones() {
-	if f.IsOrphaned() {
-		clear(f.pendingClones)
-	}
-	for _, ctr := range f.sortedContainers(func(ctr *trackedContainer) bool { return ctr.IsClone && ctr.shouldRun }) {
-		if f.IsOrphaned() {
-			ctr.shouldRun = false
-		} else if ctr.SettingsHash != f.SettingsHash {
-			ctr.shouldRun = false
-			if f.UnclonableReason == "" {
-				f.pendingClones[f.nextFreeNumber()] = &pendingClone{}
-			}
-		}
-	}
-}
-
 // nextAction returns the next action for a container and its earliest time. ok is false if there is nothing
 // to do.
 func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt time.Time, ok bool) {
@@ -107,7 +89,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 		return Unpause, ctr.nextActionAt, true
 	case ctr.shouldRun && !ctr.isUp():
 		return Start, laterTime(ctr.nextActionAt, f.leftToDeployerUntil(ctr)), !ctr.hold.IsIndefinite
-	case ctr.shouldRun:
+	case ctr.shouldRun, ctr.servesAsOldClone():
 		return 0, dueAt, false
 	case ctr.IsClone && !ctr.isUp():
 		return Remove, ctr.nextActionAt, true

@@ -41,7 +41,9 @@ type Container struct {
 	ReplicaNumber int
 	// SettingsHash identifies the settings that a clone was created from.
 	SettingsHash string
-	Status       Status
+	// SourceID is the original that a clone was copied from, if that is known.
+	SourceID string
+	Status   Status
 	// StartedAt and ExitedAt are the engine's times of the last start and exit, or zero if there was none.
 	StartedAt, ExitedAt time.Time
 	ExitCode            int

@@ -136,7 +136,8 @@ func (f *Function) RecordStopEvent(now time.Time, id string, at time.Time) {
 }
 
 // markStoppedByUser keeps a container stopped that the user has stopped. If it was the last wanted original,
-// the clones are stopped too, because Compose does not show them to the user.
+// the clones are stopped too, because Compose does not show them to the user, unless they can serve during its
+// replacement.
 func (f *Function) markStoppedByUser(now time.Time, ctr *trackedContainer) {
 	ctr.shouldRun, ctr.stopCause, ctr.nextActionAt = false, CauseStoppedByUser, now.Add(delayAfterUserStop)
 	if !f.mayEndEarlierStop(ctr) {
@@ -145,13 +146,21 @@ func (f *Function) markStoppedByUser(now time.Time, ctr *trackedContainer) {
 	if ctr.IsClone || f.hasWantedOriginal() {
 		return
 	}
-	clear(f.pendingClones)
+	isReplaced, keepsClones := f.isReplacedByCompose(ctr), false
 	for _, c := range f.containers {
-		if c.IsClone && c.shouldRun {
+		switch {
+		case !c.IsClone || (!c.shouldRun && !c.isOldClone):
+		case isReplaced && c.mayOverlap:
+			keepsClones = true
+		default:
 			c.shouldRun = false
+			c.isOldClone = false
 			c.stopCause = CauseStoppedByAgent
 			c.delayRemoval = true
 		}
+	}
+	if !keepsClones {
+		clear(f.pendingClones)
 	}
 }
 

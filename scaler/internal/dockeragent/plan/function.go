@@ -69,6 +69,10 @@ type trackedContainer struct {
 	hold              Hold
 	wokeBeforeRename  bool // the agent began this run just before another tool renamed the container
 
+	isOldClone   bool // see oldclones.go
+	mayOverlap   bool // see SetMayOverlap
+	hasTakenOver bool // it has been made wanted as the successor of old clones
+
 	// delayRemoval delays the removal of a clone that stops along with the user's containers. `docker-compose
 	// down` may be about to remove the clone, and fails if it disappears first.
 	delayRemoval bool
@@ -113,8 +117,13 @@ type pendingClone struct {
 	nextActionAt     time.Time
 }
 
-// DesiredReplicas returns the desired number of replicas.
+// DesiredReplicas returns the desired number of replicas. Old clones do not count, but a function that has some is not
+// asleep.
 func (f *Function) DesiredReplicas() int {
+	return max(f.wantedReplicas(), btoi(f.hasOldClone()))
+}
+
+func (f *Function) wantedReplicas() int {
 	n := len(f.pendingClones)
 	for _, ctr := range f.containers {
 		if ctr.shouldRun {
@@ -178,6 +187,11 @@ func (f *Function) StopCausesToSave(userStopCutoff time.Time) map[string]StopCau
 // originals returns the user's containers in order, except those that are being removed.
 func (f *Function) originals() []*trackedContainer {
 	return f.sortedContainers((*trackedContainer).isOriginal)
+}
+
+// primary returns the original that clones copy, or nil.
+func (f *Function) primary() *trackedContainer {
+	return Primary(maps.Values(f.containers), func(ctr *trackedContainer) *Container { return &ctr.Container })
 }
 
 // successorOf returns the container that takes ctr's place. While Compose is recreating ctr, that is the one with the
@@ -346,10 +360,11 @@ func (f *Function) RemoveContainer(id string) { delete(f.containers, id) }
 // clones, then originals in reverse order. Scaling up starts originals before it creates clones.
 func (f *Function) Scale(now time.Time, replicas int, victims []string) {
 	f.isScaleCapped = false
-	for surplus := f.DesiredReplicas() - replicas; surplus > 0; surplus-- {
+	f.stopOldClones(replicas, victims)
+	for surplus := f.wantedReplicas() - replicas; surplus > 0; surplus-- {
 		f.removeReplica(victims)
 	}
-	for missing := replicas - f.DesiredReplicas(); missing > 0; missing-- {
+	for missing := replicas - f.wantedReplicas(); missing > 0; missing-- {
 		if !f.addReplica(now) {
 			f.isScaleCapped = true
 			return
@@ -377,9 +392,9 @@ func (f *Function) HasFrozenReplica() bool {
 
 // AdjustAfterUserStart corrects the replica count after Observe has been called for an original.
 // previousReplicas is the desired count before that call. If the user has started a sleeping function, it is
-// scaled to replicasAtStart, as after a wake. If the user has added an original (isFirstStart) to a function
+// scaled to replicasAtStart, as after a wake. If the user has added an original (isAdded) to a function
 // that already had that many replicas, one clone is removed in exchange.
-func (f *Function) AdjustAfterUserStart(now time.Time, previousReplicas, replicasAtStart int, isFirstStart bool) {
+func (f *Function) AdjustAfterUserStart(now time.Time, previousReplicas, replicasAtStart int, isAdded bool) {
 	wanted, cloneCount := f.DesiredReplicas(), len(f.pendingClones)+len(f.sortedContainers(func(
 		ctr *trackedContainer,
 	) bool {
@@ -389,7 +404,7 @@ func (f *Function) AdjustAfterUserStart(now time.Time, previousReplicas, replica
 	case wanted <= previousReplicas:
 	case previousReplicas == 0 && wanted < replicasAtStart:
 		f.Scale(now, replicasAtStart, nil)
-	case isFirstStart && wanted > replicasAtStart && cloneCount > 0:
+	case isAdded && wanted > replicasAtStart && cloneCount > 0:
 		f.Scale(now, wanted-1, nil)
 	}
 }
@@ -477,6 +492,8 @@ type Replica struct {
 	// KeepsFailing means that it has crashed, or the engine could not start it, more than once in a row, or that its
 	// deployment has failed or stalled.
 	KeepsFailing bool
+	// IsOldClone means that it runs an earlier release, and does not count among the desired replicas.
+	IsOldClone bool
 	// Condition says why it is not running.
 	function.Condition
 }
@@ -488,8 +505,9 @@ func (f *Function) Replicas() []Replica {
 	for _, ctr := range f.sortedContainers(isReplica) {
 		r := Replica{ID: ctr.ID, Name: ctr.Name, PauseCount: ctr.pauseCount}
 		r.KeepsFailing = ctr.failedStarts > 1 || ctr.failureCount > 1 || ctr.hold.HasFailed || ctr.hold.IsStalled
+		r.IsOldClone = ctr.servesAsOldClone()
 		switch {
-		case ctr.isUp() && ctr.shouldRun && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) &&
+		case (ctr.shouldRun || r.IsOldClone) && ctr.Status == Running && !ctr.signaledAt.After(ctr.StartedAt) &&
 			!ctr.isStopping():
 			r.Phase = Up
 		case !ctr.shouldRun, ctr.Status == Running:

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"slices"
 	"time"
 
 	"github.com/slimfaas/slimfaas/shared/function"
@@ -54,7 +53,7 @@ func (f *Function) SetHold(id string, hold Hold) {
 
 // cloneHold returns the hold of the original that new clones would copy. They must not run its version before it may.
 func (f *Function) cloneHold() Hold {
-	primary := Primary(slices.Values(f.originals()), func(ctr *trackedContainer) *Container { return &ctr.Container })
+	primary := f.primary()
 	if primary == nil {
 		return Hold{}
 	}

@@ -282,6 +282,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 		ReadinessProbe: src.ReadinessProbe,
 		WasReady:       src.WasReady,
 		Unschedulable:  src.Unschedulable,
+		IsOldClone:     src.IsOldClone,
 		PortReason:     src.PortReason,
 		FailsToStart:   src.State == wire.LocalBackoff && src.Detail != "",
 		StartedAt:      timeFromUnixMs(src.StartedUnixMs),

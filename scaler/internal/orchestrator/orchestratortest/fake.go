@@ -247,6 +247,11 @@ func (f *Fake) applyScale(request orchestrator.ScaleRequest) (orchestrator.Scale
 		w.HasFrozenReplica = false
 		f.publishWorkload(w)
 	}
+	isOldVictim := func(r orchestrator.Replica) bool { return r.IsOldClone && slices.Contains(request.Victims, r.Name) }
+	if slices.ContainsFunc(w.Replicas, isOldVictim) {
+		w.Replicas = slices.DeleteFunc(slices.Clone(w.Replicas), isOldVictim)
+		f.publishWorkload(w)
+	}
 	if request.Replicas != w.DesiredReplicas {
 		f.requestLog = append(f.requestLog,
 			fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
@@ -269,6 +274,11 @@ func scaleState(w *orchestrator.Workload) orchestrator.ScaleResult {
 // setReplicas starts or stops replicas immediately. The caller holds mu.
 func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []string) {
 	w.DesiredReplicas, w.Revision = wanted, f.nextRevision()
+	for i := range w.Replicas {
+		if w.Replicas[i].IsOldClone { // it does not count
+			wanted++
+		}
+	}
 	for len(w.Replicas) > wanted {
 		i := slices.IndexFunc(w.Replicas, func(r orchestrator.Replica) bool { return slices.Contains(victims, r.Name) })
 		if i < 0 || f.IgnoreVictims {
