@@ -449,6 +449,7 @@ const (
 	NoteKind_NOTE_KIND_RUN_NOT_CREATED   NoteKind = 6 // the detail is why the orchestrator has not accepted a job's oldest such run
 	NoteKind_NOTE_KIND_STOPPED_BY_USER   NoteKind = 20
 	NoteKind_NOTE_KIND_KILLED_AT_STOPS   NoteKind = 21 // the detail is the name of the container
+	NoteKind_NOTE_KIND_OLD_RELEASE       NoteKind = 22 // only old clones serve; the detail may say why the new release is not ready
 	// All followers of the namespace are at zero, and none is asleep. The detail is one that a Service selects, as
 	// kubectl names it.
 	NoteKind_NOTE_KIND_FOLLOWERS_STOPPED NoteKind = 60
@@ -466,6 +467,7 @@ var (
 		6:  "NOTE_KIND_RUN_NOT_CREATED",
 		20: "NOTE_KIND_STOPPED_BY_USER",
 		21: "NOTE_KIND_KILLED_AT_STOPS",
+		22: "NOTE_KIND_OLD_RELEASE",
 		60: "NOTE_KIND_FOLLOWERS_STOPPED",
 	}
 	NoteKind_value = map[string]int32{
@@ -478,6 +480,7 @@ var (
 		"NOTE_KIND_RUN_NOT_CREATED":    6,
 		"NOTE_KIND_STOPPED_BY_USER":    20,
 		"NOTE_KIND_KILLED_AT_STOPS":    21,
+		"NOTE_KIND_OLD_RELEASE":        22,
 		"NOTE_KIND_FOLLOWERS_STOPPED":  60,
 	}
 )
@@ -7067,8 +7070,7 @@ type FunctionRecord struct {
 	Obstacles []string `protobuf:"bytes,12,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
 	// unreachable_reason says why edges cannot call the function, in words that any caller may see. It is scaled anyway.
 	UnreachableReason string `protobuf:"bytes,120,opt,name=unreachable_reason,json=unreachableReason,proto3" json:"unreachable_reason,omitempty"`
-	// missing_path is a bind source without which the function is not started. It is among its problems too, but any
-	// caller may see it.
+	// missing_path is a bind source without which the function is not started. It is among its problems too.
 	MissingPath string `protobuf:"bytes,122,opt,name=missing_path,json=missingPath,proto3" json:"missing_path,omitempty"`
 	// ambiguous_names are the DNS names that the function's Compose project shares with another one.
 	AmbiguousNames []*AmbiguousName `protobuf:"bytes,121,rep,name=ambiguous_names,json=ambiguousNames,proto3" json:"ambiguous_names,omitempty"`
@@ -13056,7 +13058,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*\xb8\x02\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*\xd3\x02\n" +
 	"\bNoteKind\x12\x19\n" +
 	"\x15NOTE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cNOTE_KIND_UNKNOWN_DEPENDENCY\x10\x01\x12\x18\n" +
@@ -13066,7 +13068,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x15NOTE_KIND_CANNOT_WAKE\x10\x05\x12\x1d\n" +
 	"\x19NOTE_KIND_RUN_NOT_CREATED\x10\x06\x12\x1d\n" +
 	"\x19NOTE_KIND_STOPPED_BY_USER\x10\x14\x12\x1d\n" +
-	"\x19NOTE_KIND_KILLED_AT_STOPS\x10\x15\x12\x1f\n" +
+	"\x19NOTE_KIND_KILLED_AT_STOPS\x10\x15\x12\x19\n" +
+	"\x15NOTE_KIND_OLD_RELEASE\x10\x16\x12\x1f\n" +
 	"\x1bNOTE_KIND_FOLLOWERS_STOPPED\x10<*o\n" +
 	"\vWarningKind\x12\x1c\n" +
 	"\x18WARNING_KIND_UNSPECIFIED\x10\x00\x12\x1f\n" +
