@@ -110,6 +110,8 @@ type WorkloadState struct {
 	HeldByDeployment string `json:"heldByDeployment,omitempty"`
 	// IsAbsent is set for a short while after the function has lost its last container, which may be replaced.
 	IsAbsent bool `json:"absent,omitempty"`
+	// WasRestored is set for a day after the agent has created the function's container again, because of a prune.
+	WasRestored bool `json:"restored,omitempty"`
 	// AmbiguousNames are the DNS names that its Compose project shares with another one.
 	AmbiguousNames []LocalAmbiguousName `json:"ambiguousNames,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.

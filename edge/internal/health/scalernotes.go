@@ -18,6 +18,7 @@ const (
 	StoppedByUser     Kind = "stopped-manually"
 	KilledAtStops     Kind = "killed-at-stops"
 	OldRelease        Kind = "old-release"
+	Restored          Kind = "restored-after-prune"
 )
 
 // describeScalerNotes puts the leading scaler's notes into words. It skips the kinds of later releases.
@@ -68,6 +69,11 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Text = name + " is served by clones of its previous release, because the new one is not ready."
 				note.Reason = formatDetail("Cause: ", cmp.Or(n.GetDetail(), "it is still starting"))
 				note.Remedy = "If that lasts, deploy a working release. The old clones do not return after a sleep."
+			case wire.NoteKind_NOTE_KIND_RESTORED_AFTER_PRUNE:
+				note.Kind = Restored
+				note.Text = "The container of " + name + " was created again after a prune."
+				note.Reason = "It has the same image and volumes, but its files outside of volumes are lost."
+				note.Remedy = "If it needs those files, put them in a volume. This note expires after a day."
 			case wire.NoteKind_NOTE_KIND_RUN_NOT_CREATED:
 				if isReportedAsWaiting(in.Schedules, n.GetJob()) {
 					continue

@@ -30,7 +30,8 @@ func vanishedNote(text, remedy string) Issue {
 		Kind:     FunctionVanished,
 		Severity: Note,
 		Text:     text,
-		Reason: "`docker system prune` deletes stopped containers. If the removal was intended, " +
+		Reason: "`docker system prune` deletes stopped containers. SlimFaas cannot undo a prune that it has missed, " +
+			"as during a restart, or whose filter spared its marker container. If the removal was intended, " +
 			"ignore this note, which expires after a day.",
 		Remedy: remedy,
 	}

@@ -351,7 +351,7 @@ func TestPrunedFunctionIsMentioned(t *testing.T) {
 	h.up(wiki)
 	h.expectName("app", wiki)
 	h.awaitSleep(wiki)
-	docker(t, "system", "prune", "-f")
+	docker(t, "system", "prune", "-f", "--filter", "label!=slimfaas.io/prune-marker") // SlimFaas cannot undo this one
 	const note = "app was removed while it was asleep"
 	h.expectOutput("explain app.wiki", note)
 	h.compose("server", "restart", "slimfaas")

@@ -55,6 +55,9 @@ func (a *App) statusNotes(ctx context.Context) (notes []*wire.StatusNote) {
 		if cause, ok := servesOldRelease(functions[name].Replicas); ok {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_OLD_RELEASE, Function: name, Detail: cause})
 		}
+		if functions[name].WasRestored {
+			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_RESTORED_AFTER_PRUNE, Function: name})
+		}
 		if functions[name].CompetesWithKEDA {
 			add(&wire.StatusNote{Kind: wire.NoteKind_NOTE_KIND_KEDA_CONFLICT, Function: name})
 		}

@@ -178,5 +178,5 @@ func (d *Driver) ReleaseName(request wire.LocalRelease) (project string, err err
 func (d *Driver) Vanished() []wire.LocalVanished {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.naming.vanished(maps.Values(d.inventory.workloads))
+	return d.naming.vanished(maps.Values(d.inventory.workloads), d.prunes.markerErr)
 }

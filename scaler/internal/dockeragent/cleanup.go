@@ -44,14 +44,17 @@ type cleaner struct {
 //
 // Compose stops the scalers before the agent, so if no scaler is connected, the whole installation is
 // shutting down. Unfinished runs are then interrupted, and the containers are removed. Otherwise only
-// the agent is being replaced, and its successor adopts the containers.
+// the agent is being replaced, and its successor adopts the containers. The marker for prunes is always removed.
 func (cl *cleaner) cleanUpOnExit(connectedScalers int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	var markerRemoval sync.WaitGroup
+	markerRemoval.Go(func() { cl.removeMarker(ctx) })
+	defer markerRemoval.Wait()
 	if connectedScalers > 0 {
 		cl.log.Info("scalers are still running, leaving clones and job runs to the next docker-driver")
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
-	defer cancel()
 	// List the clones afresh, because the agent may not have observed one that it created a moment ago.
 	clones, err := cl.engine.ListByLabels(ctx, label.CloneOf)
 	if err != nil {
@@ -79,6 +82,19 @@ func (cl *cleaner) cleanUpOnExit(connectedScalers int) error {
 		return fmt.Errorf("some clones were not removed; run `scaler docker-driver sweep`: %w", err)
 	}
 	return nil
+}
+
+func (cl *cleaner) removeMarker(ctx context.Context) {
+	if cl.own.identity().containerID == "" { // it has created none
+		return
+	}
+	ids, err := listMarkers(ctx, cl.engine, cl.namespace)
+	if err == nil {
+		_, err = removeContainers(ctx, cl.engine, ids)
+	}
+	if err != nil {
+		cl.log.Warn("cannot remove the marker container", "err", err)
+	}
 }
 
 // interruptAndRemove gives the unfinished runs until stopTimeout after the agent's stop signal to exit, saves the
@@ -139,8 +155,8 @@ func removeContainers(ctx context.Context, e *engine.Client, ids []string) (remo
 
 // Sweep removes orphaned clones, whose originals (the user's containers that they were copied from) no longer
 // exist, and prints the count to out. If the socket in StateDir shows that the agent was killed, it also
-// removes the installation's other clones and its unfinished runs. With removeEverything, it removes every
-// clone and run on the engine. It uses only the options Host, Namespace and StateDir.
+// removes the installation's other clones, its unfinished runs and its marker. With removeEverything, it removes
+// all those on the engine. It uses only the options Host, Namespace and StateDir.
 func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer) error {
 	e, err := engine.New(o.Host)
 	if err != nil {
@@ -174,6 +190,15 @@ func Sweep(ctx context.Context, o Options, removeEverything bool, out io.Writer)
 	}
 	for _, c := range runs {
 		if shouldRemove(c) && (removeEverything || !hasExited(c)) {
+			ids = append(ids, c.ID)
+		}
+	}
+	markers, err := e.ListByLabels(ctx, label.PruneMarker)
+	if err != nil {
+		return err
+	}
+	for _, c := range markers {
+		if removeEverything || (agentKilled && c.Labels[label.PruneMarker] == cmp.Or(o.Namespace, label.DefaultNamespace)) {
 			ids = append(ids, c.ID)
 		}
 	}

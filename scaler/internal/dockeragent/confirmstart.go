@@ -17,6 +17,9 @@ import (
 // a container, and any start during a deployment by Compose 1, therefore rests on the current state of its project.
 func (d *Driver) confirmStart(ctx context.Context, w *workload, a plan.Action, target *containerInfo) bool {
 	id, plannedName := target.state.ID, target.state.Name
+	if target.state.Status == plan.Created {
+		d.restorer.awaitVerification()
+	}
 	d.mu.Lock()
 	held := d.inventory.services[id]
 	isNew := held != nil && held.HasNeverRun

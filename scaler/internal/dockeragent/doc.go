@@ -2,10 +2,10 @@
 // in containers, and is the only part of SlimFaas that talks to the engine (Docker or Podman). Scalers use it through
 // the same API as the local supervisor.
 //
-// A function's originals are the containers that its user created. The agent starts and stops them, but never
-// creates or removes them. The first original is the primary, whose labels configure the function. For more
-// replicas, the agent creates clones of the primary. When Compose replaces the primary, its clones can go on serving
-// until a scaler has drained them.
+// A function's originals are the containers that its user created. The agent starts and stops them, never
+// removes them, and creates one only to undo a prune. The first original is the primary, whose labels configure the
+// function. For more replicas, the agent creates clones of the primary. When Compose replaces the primary, its clones
+// can go on serving until a scaler has drained them.
 //
 // Package plan decides what to do with a function's containers, and package compose which of them are left to a
 // deployment. This package observes the engine, executes the decisions and publishes the result.
@@ -28,6 +28,7 @@
 //   - inspector describes a container, and refreshLocks allows one inspection of it at a time.
 //   - execTracker follows the commands of `docker exec`.
 //   - actuator starts, stops, pauses, clones and removes containers, and cleaner removes the agent's own when it exits.
+//   - restorer creates the marker container, and the containers that a prune has removed.
 //   - stateFile keeps what the engine does not show.
 //
 // These parts share Driver.mu, because a function is planned and published from one moment of all of them. Each uses
@@ -39,6 +40,7 @@
 //   - dependencies knows who needs a function.
 //   - publisher combines all that into the state that scalers watch. It keeps a function for 30 seconds after its
 //     last original has gone (absences.go).
+//   - prunes keeps the sleeping containers, and tells with a marker container which of them a prune has removed.
 //
 // # Order of locks
 //
@@ -46,7 +48,7 @@
 //     takes those of its replacements, and an inspection takes that of engine.NetworkCache.
 //  2. Driver.mu, which is never held during a request to the engine.
 //  3. The mutexes of ownContainer, refreshLocks, execTracker and the published state. Whoever holds one of them takes
-//     no other lock of this list.
+//     no other lock of this list. The same holds for restorer.unverified, which is held during requests.
 //
 // # Why an agent
 //

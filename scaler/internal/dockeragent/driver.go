@@ -53,6 +53,7 @@ type Driver struct {
 	execs        *execTracker
 	actuator     *actuator
 	cleaner      *cleaner
+	restorer     *restorer
 
 	// Only the goroutine of Run uses these, and Serve after Run has returned.
 	stateFile   *stateFile
@@ -70,6 +71,7 @@ type Driver struct {
 	deployments  *deployments
 	dependencies *dependencies
 	publisher    *publisher
+	prunes       *prunes
 }
 
 // New returns a Driver. It does not contact the engine until Run or Serve is called.
@@ -93,6 +95,8 @@ func New(o Options) (*Driver, error) {
 		refreshLocks:      newRefreshLocks(),
 		execs:             newExecTracker(engineClient),
 		actuator:          newActuator(engineClient, o.Log),
+		restorer:          &restorer{engine: engineClient, log: o.Log, namespace: o.Namespace},
+		prunes:            newPrunes(),
 		stateFile:         newStateFile(o),
 		stopHistory:       stopHistory{},
 		engineUnreachable: true,
@@ -159,7 +163,7 @@ func (d *Driver) loadState() {
 func (d *Driver) saveState(userStopCutoff time.Time) {
 	d.mu.Lock()
 	d.naming.flush()
-	if d.hasSynced {
+	if d.hasSynced && !d.prunes.mayRestore() {
 		d.deployments.Prune(time.Now())
 		d.inventory.pruneRenames()
 	}

@@ -22,6 +22,7 @@ type naming struct {
 	registry        names.Registry
 	savedNames      []names.Entry // as last written to the names file
 	hasUnsavedNames bool
+	whyNotRestored  map[names.Service]string // for the services that a prune has removed for good
 }
 
 // loadNaming returns the names that the previous agent has saved.
@@ -31,6 +32,8 @@ func loadNaming(o Options) (*naming, error) {
 		namespace: o.Namespace,
 		log:       o.Log,
 		registry:  names.Registry{},
+
+		whyNotRestored: map[names.Service]string{},
 	}
 	return n, n.load()
 }
@@ -39,7 +42,10 @@ func loadNaming(o Options) (*naming, error) {
 func (n *naming) entryOf(w *workload) *names.Entry { return n.registry[w.service()] }
 
 // add names a service that has a container.
-func (n *naming) add(service names.Service) { n.registry.Add(service, n.namespace) }
+func (n *naming) add(service names.Service) {
+	n.registry.Add(service, n.namespace)
+	delete(n.whyNotRestored, service)
+}
 
 // addInitial names the workloads of the first sync in their order, and notes which services vanished while the agent
 // was not running.

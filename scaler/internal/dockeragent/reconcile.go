@@ -20,6 +20,7 @@ func (d *Driver) reconcile(w *workload) {
 		d.removeWorkload(w)
 		return
 	}
+	d.prunes.observe(w)
 	w.planner.EngineIsPodman = d.engine.IsPodman()
 	if primary := w.primaryContainer(); primary != nil {
 		w.planner.HasPort = primary.port > 0 || len(primary.exposedPorts) > 0

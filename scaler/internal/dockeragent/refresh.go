@@ -131,6 +131,9 @@ func (d *Driver) applyInspection(id string, info *containerInfo, fullSync bool, 
 func (d *Driver) updateService(id string, info *containerInfo) (affectsFunctions bool) {
 	now := time.Now()
 	before, after, hasOtherAmbiguousNames := d.inventory.storeService(id, info)
+	if after.Kind == compose.Service && after.IsDirectClient { // a function's depends_on may lead through it
+		d.prunes.remember(info, true)
+	}
 	switch {
 	case after.Service == "":
 		d.deployments.Remove(now, id)

@@ -4,7 +4,9 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/engine"
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/plan"
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 	"github.com/slimfaas/slimfaas/shared/wire"
@@ -30,6 +32,7 @@ func (w *workload) toWire() wire.LocalWorkload {
 		state.Namespace = primary.namespace
 		state.Image = primary.image
 		state.ConfigID = primary.state.ID
+		state.WasRestored = engine.WasRestored(primary.inspected) && time.Since(primary.createdAt) < vanishedRetention
 		if w.lacksPath() && !primary.missing.IsProjectDir {
 			state.MissingPath = primary.missing.Path
 		}

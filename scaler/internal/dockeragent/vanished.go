@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// vanishedRetention is how long a function that was removed while asleep is mentioned. The engine does not say
-// whether its user meant that, or `docker system prune` took it for an unused container.
+// vanishedRetention is how long a function is mentioned that was removed while asleep, or restored after a prune. The
+// agent does not notice every prune, so it cannot be sure that a removal was meant.
 const vanishedRetention = 24 * time.Hour
 
 // recordSleep remembers how to bring w back if it is asleep. The caller holds Driver.mu.
@@ -43,8 +43,9 @@ func (n *naming) recordGone(service names.Service) {
 	}
 }
 
-// vanished returns the functions that were removed while asleep, given the workloads that exist.
-func (n *naming) vanished(workloads iter.Seq[*workload]) []wire.LocalVanished {
+// vanished returns the functions that were removed while asleep, given the workloads that exist. markerErr is why no
+// prune could be noticed, or nil.
+func (n *naming) vanished(workloads iter.Seq[*workload], markerErr error) []wire.LocalVanished {
 	isRenamed := map[string]bool{} // by remedy: the service exists, but with another label app
 	for w := range workloads {
 		if primary := w.primaryContainer(); primary != nil {
@@ -55,6 +56,11 @@ func (n *naming) vanished(workloads iter.Seq[*workload]) []wire.LocalVanished {
 	for _, e := range n.registry.Entries() {
 		if e.Exists() || e.Remedy == "" || isRenamed[e.Remedy] || time.Since(e.GoneAt) > vanishedRetention {
 			continue
+		}
+		if reason := n.whyNotRestored[e.Service]; reason != "" {
+			e.Remedy += ". SlimFaas has not created it again, because " + reason
+		} else if markerErr != nil {
+			e.Remedy += ". SlimFaas notices no prune, because it cannot create its marker container: " + markerErr.Error()
 		}
 		note := fmt.Sprintf("%s was removed while it was asleep, perhaps by a prune. To bring it back, %s",
 			e.FunctionName(), e.Remedy)

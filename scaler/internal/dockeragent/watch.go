@@ -28,6 +28,7 @@ func (d *Driver) Run(ctx context.Context) error {
 	d.loadState()
 	d.mu.Unlock()
 	defer d.wg.Wait()
+	d.wg.Go(func() { d.keepMarker(ctx) })
 	return engine.FollowWithReconnect(ctx, d.opts.Log, d.followEvents, func() {
 		d.handleDisconnect()
 		if shouldExit := d.own.recordEngineFailure(); shouldExit {
@@ -43,6 +44,8 @@ func (d *Driver) handleDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.deployments.RecordDisconnect()
+	d.prunes.log.recordGap()
+	clear(d.prunes.retiredMarkers)
 	if d.engineUnreachable {
 		return
 	}
@@ -109,6 +112,10 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.stopHistory.recordEvent(&e)
+	d.recordPruneEvent(&e)
+	if e.Action == events.ActionPrune { // it names no container
+		return
+	}
 	if e.Type == events.NetworkEventType {
 		id = e.Actor.Attributes["container"]
 	}
@@ -151,6 +158,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 		return err
 	}
 	d.mu.Lock()
+	d.prunes.forgetRemoved(d.inventory)
 	ids := d.inventory.servicesToInspect(serviceList, isFirstSyncOfConnection)
 	ids = append(ids, d.inventory.containersToInspect(list, isFirstSyncOfConnection)...)
 	if d.hasSynced { // these inspections may hang, and must not delay the events of other containers
@@ -209,6 +217,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	d.engineUnreachable = false
 	d.hasSynced = true
 	d.inventory.forgetRestoredStopCauses()
+	d.prunes.renewMarker() // it may have gone without an event
 	for _, w := range d.inventory.workloads {
 		w.planner.RecordReconnect()
 	}

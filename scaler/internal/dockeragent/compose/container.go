@@ -96,6 +96,8 @@ type Inspection struct {
 
 	// IsJob is the caller's reading of the label SlimFaas/Job.
 	IsJob bool
+	// WasRestored means that it stands for a pruned container that had run, so no deployment has to start it.
+	WasRestored bool
 }
 
 // Kind says what a container is to Compose.
@@ -155,7 +157,7 @@ func Read(in *Inspection) Container {
 		Key:              KeyOf(labels),
 		Kind:             kindOf(labels),
 		Phase:            in.phase(),
-		HasNeverRun:      in.State.Status == "created" && in.State.StartedAt.IsZero(),
+		HasNeverRun:      in.State.Status == "created" && in.State.StartedAt.IsZero() && !in.WasRestored,
 		HasTemporaryName: labels[LabelProject] != "" && isTemporaryName(strings.TrimPrefix(in.Name, "/")),
 		IsFromCompose1:   strings.HasPrefix(labels[LabelVersion], "1."),
 		id:               in.ID,

@@ -101,3 +101,12 @@ func (t *Tracker) forgetOmittedSteps(s *tracked) {
 		delete(t.startSteps, s.Key)
 	}
 }
+
+// IsStoppedByAgent reports whether the agent has asked for the stop of a container in its current run.
+func (t *Tracker) IsStoppedByAgent(id string) bool {
+	s := t.containers[id]
+	return s != nil && s.isStoppedByAgent
+}
+
+// HasInlineFiles reports whether Compose is known to copy configs or secrets into the containers of a service.
+func (t *Tracker) HasInlineFiles(service Key) bool { return !t.startSteps[service].CopiedAt.IsZero() }

@@ -83,7 +83,7 @@ func (e *Client) SubscribeEvents(ctx context.Context, since time.Time) client.Ev
 		string(events.ActionPause), string(events.ActionUnPause), string(events.ActionRename), string(events.ActionDestroy),
 		string(events.ActionRemove), string(events.ActionExtractToDir),
 		string(events.ActionHealthStatus), string(events.ActionUpdate), string(events.ActionConnect),
-		string(events.ActionDisconnect), podmanEventDied, PodmanEventCleanup)
+		string(events.ActionDisconnect), string(events.ActionPrune), podmanEventDied, PodmanEventCleanup)
 	return e.API().Events(ctx, client.EventsListOptions{Filters: filters, Since: strconv.FormatInt(since.Unix(), 10)})
 }
 

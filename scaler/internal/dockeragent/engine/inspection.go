@@ -9,9 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/client"
 
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
+	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/label"
 	"github.com/slimfaas/slimfaas/shared/function"
 	"github.com/slimfaas/slimfaas/shared/job"
 	"github.com/slimfaas/slimfaas/shared/util/userinput"
@@ -35,8 +38,8 @@ func (e *Client) InspectSelf(ctx context.Context) (*container.InspectResponse, e
 // FindListed returns the listing of a container that has one of the labels, or nil if there is none. An error means
 // that the engine does not respond.
 func (e *Client) FindListed(ctx context.Context, id string, labels ...string) (*container.Summary, error) {
-	for _, label := range labels {
-		list, err := e.ListByLabels(ctx, label)
+	for _, key := range labels {
+		list, err := e.ListByLabels(ctx, key)
 		if err != nil {
 			return nil, err
 		}
@@ -87,6 +90,7 @@ func ToComposeInspection(c *container.InspectResponse) *compose.Inspection {
 		Image:        c.Image,
 		RestartCount: c.RestartCount,
 		IsJob:        job.IsJob(c.Config.Labels),
+		WasRestored:  WasRestored(c),
 	}
 	if c.ImageManifestDescriptor != nil {
 		in.ImageManifestDescriptor.Digest = string(c.ImageManifestDescriptor.Digest)
@@ -113,3 +117,21 @@ func ToComposeInspection(c *container.InspectResponse) *compose.Inspection {
 
 // ShortID abbreviates an ID as the docker command does.
 func ShortID(id string) string { return id[:min(len(id), 12)] }
+
+// VolumeCreatedAt returns when a volume was created, to the second. It is zero if the volume does not exist, or its
+// driver does not say. Docker 20.10 reports the last change of its top directory instead.
+func (e *Client) VolumeCreatedAt(ctx context.Context, name string) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	result, err := e.API().VolumeInspect(ctx, name, client.VolumeInspectOptions{})
+	if err != nil && !errdefs.IsNotFound(err) {
+		return time.Time{}, fmt.Errorf("inspecting the volume %s: %w", name, err)
+	}
+	return ParseTime(result.Volume.CreatedAt), nil
+}
+
+// WasRestored reports whether the agent has created c in place of a pruned container that had run.
+func WasRestored(c *container.InspectResponse) bool {
+	image := c.Config.Labels[label.Restored]
+	return image != "" && image == c.Image // an updater copies the label to a container of another image
+}

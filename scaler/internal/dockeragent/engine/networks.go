@@ -63,20 +63,61 @@ func (c *NetworkCache) CurrentID(ctx context.Context, e *Client, name, knownID s
 
 // ConnectLike connects a container to a network with the settings that the user gave the endpoint old.
 func (e *Client) ConnectLike(ctx context.Context, containerID, networkID string, old *network.EndpointSettings) error {
-	_, err := e.API().NetworkConnect(ctx, networkID, client.NetworkConnectOptions{
-		Container: containerID,
-		EndpointConfig: &network.EndpointSettings{
-			NetworkID:  networkID,
-			Aliases:    old.Aliases,
-			IPAMConfig: old.IPAMConfig,
-			Links:      old.Links,
-			DriverOpts: old.DriverOpts,
-			GwPriority: old.GwPriority,
-			MacAddress: old.MacAddress,
-		},
-	})
+	endpoint := configuredEndpoint(old)
+	endpoint.NetworkID = networkID
+	options := client.NetworkConnectOptions{Container: containerID, EndpointConfig: endpoint}
+	_, err := e.API().NetworkConnect(ctx, networkID, options)
 	return err
 }
+
+// configuredEndpoint returns the settings that the user gave the endpoint of a stopped container.
+func configuredEndpoint(old *network.EndpointSettings) *network.EndpointSettings {
+	return &network.EndpointSettings{
+		Aliases:    old.Aliases,
+		IPAMConfig: old.IPAMConfig,
+		Links:      old.Links,
+		DriverOpts: old.DriverOpts,
+		GwPriority: old.GwPriority,
+		MacAddress: old.MacAddress,
+	}
+}
+
+// Networks returns the engine's networks by name.
+func (e *Client) Networks(ctx context.Context) (map[string]*network.Network, error) {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	list, err := e.API().NetworkList(ctx, client.NetworkListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("listing the networks: %w", err)
+	}
+	byName := map[string]*network.Network{}
+	for i := range list.Items {
+		byName[list.Items[i].Name] = &list.Items[i].Network
+	}
+	return byName, nil
+}
+
+// RecreateNetwork creates a network with the name, addresses, options and labels of one that is gone.
+func (e *Client) RecreateNetwork(ctx context.Context, old *network.Network) error {
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
+	defer cancel()
+	options := client.NetworkCreateOptions{
+		Driver:     old.Driver,
+		EnableIPv6: &old.EnableIPv6,
+		IPAM:       &old.IPAM,
+		Internal:   old.Internal,
+		Attachable: old.Attachable,
+		Options:    old.Options,
+		Labels:     old.Labels,
+	}
+	if old.EnableIPv6 && !slices.ContainsFunc(old.IPAM.Config, isIPv4Range) { // old engines do not report EnableIPv4
+		options.EnableIPv4 = new(false)
+	}
+	_, err := e.API().NetworkCreate(ctx, old.Name, options)
+	return err
+}
+
+func isIPv4Range(c network.IPAMConfig) bool { return c.Subnet.Addr().Is4() }
 
 // InspectNetworkOwner returns the container whose network c borrows, or nil if there is none or it is gone.
 func (e *Client) InspectNetworkOwner(

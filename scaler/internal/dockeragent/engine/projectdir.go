@@ -37,7 +37,7 @@ var volatileDirs = []string{"/tmp", "/var/tmp", "/run", "/var/run", "/dev"}
 // dataPaths returns the sources of c's writable bind mounts outside its project, if c has run and so may have data
 // there.
 func dataPaths(c *container.InspectResponse) (paths []string) {
-	if ParseTime(c.State.StartedAt).IsZero() {
+	if ParseTime(c.State.StartedAt).IsZero() && !WasRestored(c) {
 		return nil
 	}
 	exemptDirs := append([]string{path.Clean(c.Config.Labels[compose.LabelWorkingDir])}, volatileDirs...)

@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/hex"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/dockeragent/compose"
 )
 
-// ContainerSpec describes a container to create: a clone or the container of a job run.
+// ContainerSpec describes a container to create.
 type ContainerSpec struct {
 	Options       client.ContainerCreateOptions
 	Endpoints     map[string]*network.EndpointSettings
@@ -103,20 +104,91 @@ func SpecFromContainer(c *container.InspectResponse, name string) *ContainerSpec
 		}
 		spec.Endpoints[networkName] = settings
 	}
+	spec.Options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &hostConfig}
+	spec.chooseFirstNetwork()
+	return spec
+}
+
+// chooseFirstNetwork divides the Endpoints into the one of the creation and the ExtraNetworks.
+func (spec *ContainerSpec) chooseFirstNetwork() {
 	networks := slices.Sorted(maps.Keys(spec.Endpoints))
-	primaryNetwork := string(hostConfig.NetworkMode)
+	primaryNetwork := string(spec.Options.HostConfig.NetworkMode)
 	if spec.Endpoints[primaryNetwork] == nil && len(networks) > 0 {
 		primaryNetwork = networks[0]
 	}
 	spec.ExtraNetworks = slices.DeleteFunc(networks, func(name string) bool { return name == primaryNetwork })
-	spec.Options = client.ContainerCreateOptions{Name: name, Config: &config, HostConfig: &hostConfig}
 	if endpoint := spec.Endpoints[primaryNetwork]; endpoint != nil && primaryNetwork != "bridge" &&
 		primaryNetwork != "default" {
 		spec.Options.NetworkingConfig = &network.NetworkingConfig{
 			EndpointsConfig: map[string]*network.EndpointSettings{primaryNetwork: endpoint},
 		}
 	}
+}
+
+// SpecToRecreate returns a spec with everything that c was created with, and with the volumes that it had. newIDs has
+// the successors of the containers to which c may refer, by their former IDs.
+func SpecToRecreate(c *container.InspectResponse, newIDs map[string]string) *ContainerSpec {
+	config, hostConfig := *c.Config, *c.HostConfig
+	config.Labels = maps.Clone(config.Labels)
+	if hostConfig.NetworkMode.IsContainer() { // the engine has filled these in, and would refuse them
+		config.Hostname = ""
+		config.ExposedPorts = nil
+	}
+	var pairs []string
+	for former, current := range newIDs {
+		pairs = append(pairs, former, current)
+	}
+	renew := strings.NewReplacer(pairs...).Replace
+	hostConfig.NetworkMode = container.NetworkMode(renew(string(hostConfig.NetworkMode)))
+	hostConfig.PidMode = container.PidMode(renew(string(hostConfig.PidMode)))
+	hostConfig.IpcMode = container.IpcMode(renew(string(hostConfig.IpcMode)))
+	hostConfig.VolumesFrom = nil
+	for _, source := range c.HostConfig.VolumesFrom {
+		hostConfig.VolumesFrom = append(hostConfig.VolumesFrom, renew(source))
+	}
+	hostConfig.Mounts = slices.Clone(hostConfig.Mounts)
+	hostConfig.Binds = slices.Clone(hostConfig.Binds)
+	for _, m := range c.Mounts {
+		if IsAnonymousVolume(m) {
+			mountByName(&hostConfig, m)
+		}
+	}
+	spec := &ContainerSpec{
+		Options: client.ContainerCreateOptions{
+			Name:       strings.TrimPrefix(c.Name, "/"),
+			Config:     &config,
+			HostConfig: &hostConfig,
+		},
+		Endpoints: map[string]*network.EndpointSettings{},
+	}
+	for name, old := range c.NetworkSettings.Networks {
+		endpoint := configuredEndpoint(old)
+		endpoint.Aliases = slices.DeleteFunc(slices.Clone(old.Aliases), func(a string) bool { return a == ShortID(c.ID) })
+		spec.Endpoints[name] = endpoint
+	}
+	spec.chooseFirstNetwork()
 	return spec
+}
+
+// mountByName makes a container mount an existing anonymous volume, where it would get a new one.
+func mountByName(hostConfig *container.HostConfig, volume container.MountPoint) {
+	isItsBind := func(bind string) bool { return strings.HasPrefix(bind, volume.Name+":") }
+	if slices.ContainsFunc(hostConfig.Binds, isItsBind) {
+		return
+	}
+	for i := range hostConfig.Mounts {
+		if path.Clean(hostConfig.Mounts[i].Target) == volume.Destination {
+			hostConfig.Mounts[i].Source = volume.Name
+			return
+		}
+	}
+	hostConfig.Binds = slices.DeleteFunc(hostConfig.Binds, func(bind string) bool { return bind == volume.Destination })
+	hostConfig.Mounts = append(hostConfig.Mounts, mount.Mount{
+		Type:     mount.TypeVolume,
+		Source:   volume.Name,
+		Target:   volume.Destination,
+		ReadOnly: !volume.RW,
+	})
 }
 
 // IsAnonymousVolume reports whether m is an unnamed volume. Such a volume belongs to one container, so a

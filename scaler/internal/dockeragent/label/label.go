@@ -26,6 +26,11 @@ const (
 	Deadline     = "slimfaas.io/active-deadline-seconds"
 	// PriorAttempts is the number of attempts that a run had before it was interrupted and got this container.
 	PriorAttempts = "slimfaas.io/prior-attempts"
+
+	// PruneMarker has the namespace of the installation that keeps the container in order to notice a prune.
+	PruneMarker = "slimfaas.io/prune-marker"
+	// Restored has the image ID of the pruned container that this one stands for, if that had run.
+	Restored = "slimfaas.io/restored"
 )
 
 // DefaultNamespace applies to a container without the label Namespace.

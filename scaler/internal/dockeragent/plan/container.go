@@ -35,7 +35,7 @@ type Container struct {
 	FormerName string
 	CreatedAt  time.Time
 	// IsClone means that the agent created the container. All others are originals, which the agent starts
-	// and stops but never creates or removes.
+	// and stops but never removes.
 	IsClone bool
 	// ReplicaNumber orders a function's containers. Compose assigns it for originals, and the agent for clones.
 	ReplicaNumber int
