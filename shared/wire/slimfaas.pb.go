@@ -443,13 +443,14 @@ const (
 	NoteKind_NOTE_KIND_UNKNOWN_DEPENDENCY NoteKind = 1 // the detail is the name in DependsOn
 	NoteKind_NOTE_KIND_GROUP_WAIT         NoteKind = 2 // the detail is the work that keeps a member of an exclusive group waiting
 	// The detail says how to bring the function back. Without a function, it is the number of those that are left out.
-	NoteKind_NOTE_KIND_FUNCTION_VANISHED NoteKind = 3
-	NoteKind_NOTE_KIND_KEDA_CONFLICT     NoteKind = 4 // both KEDA and SlimFaas scale the function
-	NoteKind_NOTE_KIND_CANNOT_WAKE       NoteKind = 5 // the detail says why, and gives the command that ends it
-	NoteKind_NOTE_KIND_RUN_NOT_CREATED   NoteKind = 6 // the detail is why the orchestrator has not accepted a job's oldest such run
-	NoteKind_NOTE_KIND_STOPPED_BY_USER   NoteKind = 20
-	NoteKind_NOTE_KIND_KILLED_AT_STOPS   NoteKind = 21 // the detail is the name of the container
-	NoteKind_NOTE_KIND_OLD_RELEASE       NoteKind = 22 // only old clones serve; the detail may say why the new release is not ready
+	NoteKind_NOTE_KIND_FUNCTION_VANISHED    NoteKind = 3
+	NoteKind_NOTE_KIND_KEDA_CONFLICT        NoteKind = 4 // both KEDA and SlimFaas scale the function
+	NoteKind_NOTE_KIND_CANNOT_WAKE          NoteKind = 5 // the detail says why, and gives the command that ends it
+	NoteKind_NOTE_KIND_RUN_NOT_CREATED      NoteKind = 6 // the detail is why the orchestrator has not accepted a job's oldest such run
+	NoteKind_NOTE_KIND_STOPPED_BY_USER      NoteKind = 20
+	NoteKind_NOTE_KIND_KILLED_AT_STOPS      NoteKind = 21 // the detail is the name of the container
+	NoteKind_NOTE_KIND_OLD_RELEASE          NoteKind = 22 // only old clones serve; the detail may say why the new release is not ready
+	NoteKind_NOTE_KIND_RESTORED_AFTER_PRUNE NoteKind = 23
 	// All followers of the namespace are at zero, and none is asleep. The detail is one that a Service selects, as
 	// kubectl names it.
 	NoteKind_NOTE_KIND_FOLLOWERS_STOPPED NoteKind = 60
@@ -468,20 +469,22 @@ var (
 		20: "NOTE_KIND_STOPPED_BY_USER",
 		21: "NOTE_KIND_KILLED_AT_STOPS",
 		22: "NOTE_KIND_OLD_RELEASE",
+		23: "NOTE_KIND_RESTORED_AFTER_PRUNE",
 		60: "NOTE_KIND_FOLLOWERS_STOPPED",
 	}
 	NoteKind_value = map[string]int32{
-		"NOTE_KIND_UNSPECIFIED":        0,
-		"NOTE_KIND_UNKNOWN_DEPENDENCY": 1,
-		"NOTE_KIND_GROUP_WAIT":         2,
-		"NOTE_KIND_FUNCTION_VANISHED":  3,
-		"NOTE_KIND_KEDA_CONFLICT":      4,
-		"NOTE_KIND_CANNOT_WAKE":        5,
-		"NOTE_KIND_RUN_NOT_CREATED":    6,
-		"NOTE_KIND_STOPPED_BY_USER":    20,
-		"NOTE_KIND_KILLED_AT_STOPS":    21,
-		"NOTE_KIND_OLD_RELEASE":        22,
-		"NOTE_KIND_FOLLOWERS_STOPPED":  60,
+		"NOTE_KIND_UNSPECIFIED":          0,
+		"NOTE_KIND_UNKNOWN_DEPENDENCY":   1,
+		"NOTE_KIND_GROUP_WAIT":           2,
+		"NOTE_KIND_FUNCTION_VANISHED":    3,
+		"NOTE_KIND_KEDA_CONFLICT":        4,
+		"NOTE_KIND_CANNOT_WAKE":          5,
+		"NOTE_KIND_RUN_NOT_CREATED":      6,
+		"NOTE_KIND_STOPPED_BY_USER":      20,
+		"NOTE_KIND_KILLED_AT_STOPS":      21,
+		"NOTE_KIND_OLD_RELEASE":          22,
+		"NOTE_KIND_RESTORED_AFTER_PRUNE": 23,
+		"NOTE_KIND_FOLLOWERS_STOPPED":    60,
 	}
 )
 
@@ -13058,7 +13061,7 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x12CALL_STATE_WAITING\x10\x04\x12\x18\n" +
 	"\x14CALL_STATE_SUCCEEDED\x10\x05\x12\x13\n" +
 	"\x0fCALL_STATE_DEAD\x10\x06\x12\x18\n" +
-	"\x14CALL_STATE_CANCELLED\x10\a*\xd3\x02\n" +
+	"\x14CALL_STATE_CANCELLED\x10\a*\xf7\x02\n" +
 	"\bNoteKind\x12\x19\n" +
 	"\x15NOTE_KIND_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cNOTE_KIND_UNKNOWN_DEPENDENCY\x10\x01\x12\x18\n" +
@@ -13069,7 +13072,8 @@ const file_slimfaas_proto_rawDesc = "" +
 	"\x19NOTE_KIND_RUN_NOT_CREATED\x10\x06\x12\x1d\n" +
 	"\x19NOTE_KIND_STOPPED_BY_USER\x10\x14\x12\x1d\n" +
 	"\x19NOTE_KIND_KILLED_AT_STOPS\x10\x15\x12\x19\n" +
-	"\x15NOTE_KIND_OLD_RELEASE\x10\x16\x12\x1f\n" +
+	"\x15NOTE_KIND_OLD_RELEASE\x10\x16\x12\"\n" +
+	"\x1eNOTE_KIND_RESTORED_AFTER_PRUNE\x10\x17\x12\x1f\n" +
 	"\x1bNOTE_KIND_FOLLOWERS_STOPPED\x10<*o\n" +
 	"\vWarningKind\x12\x1c\n" +
 	"\x18WARNING_KIND_UNSPECIFIED\x10\x00\x12\x1f\n" +
