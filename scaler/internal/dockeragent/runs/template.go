@@ -263,9 +263,7 @@ func (t *Template) stripImageDefaults(config *container.Config) {
 		return
 	}
 	imageDefaults := t.sourceImage.Config
-	config.Env = slices.DeleteFunc(slices.Clone(config.Env), func(envVar string) bool {
-		return slices.Contains(imageDefaults.Env, envVar)
-	})
+	config.Env = ownEnv(config.Env, imageDefaults.Env)
 	// A container with an entrypoint of its own inherits no command, even if that entrypoint equals the image's.
 	hasLostCommand := len(config.Cmd) == 0 && len(imageDefaults.Cmd) > 0
 	if slices.Equal(config.Entrypoint, imageDefaults.Entrypoint) && !hasLostCommand {
@@ -280,6 +278,20 @@ func (t *Template) stripImageDefaults(config *container.Config) {
 	if config.User == imageDefaults.User {
 		config.User = ""
 	}
+}
+
+// ownEnv returns the variables that a container did not inherit from its image. Docker lists them first, and then the
+// inherited ones in the image's order, so a variable counts as its own even if it repeats the image's value.
+func ownEnv(env, imageEnv []string) []string {
+	if slices.Contains(env, "container=podman") { // Podman keeps no order
+		return slices.DeleteFunc(slices.Clone(env), func(v string) bool { return slices.Contains(imageEnv, v) })
+	}
+	for _, inherited := range slices.Backward(imageEnv) {
+		if last := len(env) - 1; last >= 0 && env[last] == inherited {
+			env = env[:last]
+		}
+	}
+	return slices.Clone(env)
 }
 
 // minimalSpec returns a spec with only an image and the given networks.

@@ -32,7 +32,7 @@ func backupTemplate(t *testing.T) *Template {
 	}
 	source.Image = sourceImage.ID
 	source.Config.Image = "backup:1"
-	source.Config.Env = append(source.Config.Env, "TARGET=s3", "TARGET_DIR=/")
+	source.Config.Env = append([]string{"TARGET=s3", "TARGET_DIR=/"}, source.Config.Env...) // in Docker's order
 	source.Config.Labels[job.AnnotationImagesWhitelist] = "backup:*"
 	source.HostConfig.Memory = 1000
 	source.HostConfig.NanoCPUs = 2e9
@@ -216,6 +216,22 @@ func TestTemplateThatWasStartedIsProblem(t *testing.T) {
 		source.State.Status = state
 		if got := must[*Template](t)(TemplateFromContainer(source, nil)).Problems; len(got) != want {
 			t.Errorf("problems in the state %s = %q, want %d", state, got, want)
+		}
+	}
+}
+
+func TestVariableThatRepeatsTheImagesValueStaysSet(t *testing.T) {
+	t.Parallel()
+	imageEnv := []string{"PATH=/bin", "MODE=dry", "VERSION=1"}
+	for env, want := range map[string]string{
+		"PATH=/bin MODE=dry VERSION=1":                      "",
+		"A=1 PATH=/bin MODE=dry VERSION=1":                  "A=1",
+		"MODE=dry PATH=/bin VERSION=1":                      "MODE=dry",
+		"VERSION=2 PATH=/bin MODE=dry":                      "VERSION=2",
+		"VERSION=1 container=podman PATH=/bin A=1 MODE=dry": "container=podman A=1",
+	} {
+		if got := strings.Join(ownEnv(strings.Fields(env), imageEnv), " "); got != want {
+			t.Errorf("ownEnv(%s) = %q, want %q", env, got, want)
 		}
 	}
 }
