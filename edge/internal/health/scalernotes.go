@@ -68,7 +68,8 @@ func describeScalerNotes(in *Installation) (notes []Issue) {
 				note.Kind = OldRelease
 				note.Text = name + " is served by clones of its previous release, because the new one is not ready."
 				note.Reason = formatDetail("Cause: ", cmp.Or(n.GetDetail(), "it is still starting"))
-				note.Remedy = "If that lasts, deploy a working release. The old clones do not return after a sleep."
+				note.Remedy = "If that lasts, deploy a working release. The old clones do not return after a sleep. " +
+					"To stop them, use `slimfaas sleep` or `docker compose down`, because `docker compose stop` can miss them."
 			case wire.NoteKind_NOTE_KIND_RESTORED_AFTER_PRUNE:
 				note.Kind = Restored
 				note.Text = "The container of " + name + " was created again after a prune."
