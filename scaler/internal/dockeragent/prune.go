@@ -227,13 +227,12 @@ func (d *Driver) restorePruned(ctx context.Context, p *prune) {
 		d.mu.Lock()
 		snapshot := *old
 		isReplaced := d.inventory.hasSuccessor(old.containerInfo)
-		hasInlineFiles := d.deployments.HasInlineFiles(old.compose.Key)
+		err := d.deployments.CheckNoInlineFiles(old.compose.Key, old.createdAt)
 		d.mu.Unlock()
 		if isReplaced {
 			continue
 		}
-		err := errors.New("only Compose can copy its inline configs and secrets")
-		if !hasInlineFiles {
+		if err == nil {
 			err = d.restorer.restore(ctx, p, &snapshot, newIDs)
 		}
 		d.mu.Lock()

@@ -196,6 +196,26 @@ func TestRecordOutlastsStartThatWasNotWatched(t *testing.T) {
 	})
 }
 
+func TestOnlyAWatchedDeploymentIsFreeOfInlineFiles(t *testing.T) {
+	t.Parallel()
+	forEachRecording(t, "*/config", func(t *testing.T, r *replay) {
+		check := func() error { return r.CheckNoInlineFiles(r.newest("web").Key, r.newest("web").createdAt) }
+		r.finish("copy")
+		if check() == nil {
+			t.Error("no error after a copy")
+		}
+		r.finish("plain up")
+		r.restartAgent()
+		if err := check(); err != nil {
+			t.Errorf("after a deployment without a copy, and a restart: %v", err)
+		}
+		clear(r.creationSeenAt)
+		if check() == nil {
+			t.Error("no error for a container whose creation was not seen")
+		}
+	})
+}
+
 func TestCopyCountsAfterReconnect(t *testing.T) {
 	t.Parallel()
 	forEachRecording(t, "*/config", func(t *testing.T, r *replay) {

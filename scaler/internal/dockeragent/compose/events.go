@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"errors"
 	"slices"
 	"time"
 )
@@ -46,6 +47,7 @@ func (t *Tracker) recordServiceEvent(now time.Time, e Event) {
 	switch e.Action {
 	case "create":
 		t.trackFirstStart(e.ID).isWatched = true
+		t.creationSeenAt[KeyOf(e.Attributes)] = e.At
 	case "extract-to-dir":
 		if first := t.firstStarts[e.ID]; first != nil && !first.hasStarted {
 			first.copiedAt = now
@@ -108,5 +110,14 @@ func (t *Tracker) IsStoppedByAgent(id string) bool {
 	return s != nil && s.isStoppedByAgent
 }
 
-// HasInlineFiles reports whether Compose is known to copy configs or secrets into the containers of a service.
-func (t *Tracker) HasInlineFiles(service Key) bool { return !t.startSteps[service].CopiedAt.IsZero() }
+// CheckNoInlineFiles returns an error unless Compose is known to have copied no configs or secrets into a container of
+// the service. Only events show such a copy.
+func (t *Tracker) CheckNoInlineFiles(service Key, createdAt time.Time) error {
+	switch {
+	case !t.startSteps[service].CopiedAt.IsZero():
+		return errors.New("only Compose can copy its inline configs and secrets")
+	case service.Project != "" && createdAt.After(t.creationSeenAt[service]):
+		return errors.New("SlimFaas did not see its deployment, so it may have had inline configs or secrets")
+	}
+	return nil
+}

@@ -17,6 +17,7 @@ type Memory struct {
 	FailedOneShots map[Key]time.Time    `json:"failedOneShots,omitempty"`
 	CompletedRuns  map[Key]CompletedRun `json:"completedRuns,omitempty"`
 	StartSteps     map[Key]StartSteps   `json:"startSteps,omitempty"`
+	CreationSeenAt map[Key]time.Time    `json:"creationSeenAt,omitempty"`
 }
 
 // CompletedRun is the last successful `docker compose run` of a service whose own container has not started since.
@@ -36,7 +37,7 @@ func (s StartSteps) lastSeenAt() time.Time { return latest(s.HookAt, s.CopiedAt)
 
 // IsEmpty reports whether there is nothing to save.
 func (m Memory) IsEmpty() bool {
-	return len(m.DependsOn)+len(m.FailedOneShots)+len(m.CompletedRuns)+len(m.StartSteps) == 0
+	return len(m.DependsOn)+len(m.FailedOneShots)+len(m.CompletedRuns)+len(m.StartSteps)+len(m.CreationSeenAt) == 0
 }
 
 // Memory returns a copy of what the next Tracker needs.
@@ -46,6 +47,7 @@ func (t *Tracker) Memory() Memory {
 		FailedOneShots: maps.Clone(t.failedAt),
 		CompletedRuns:  maps.Clone(t.completedRuns),
 		StartSteps:     maps.Clone(t.startSteps),
+		CreationSeenAt: maps.Clone(t.creationSeenAt),
 	}
 	for key, record := range t.dependsOn {
 		m.DependsOn[key] = record.Combined()
@@ -65,6 +67,7 @@ func (t *Tracker) Prune(now time.Time) {
 	maps.DeleteFunc(t.failedCommands, func(key Key, _ string) bool { return t.failedAt[key].IsZero() })
 	dropOldest(t.completedRuns, func(run CompletedRun) time.Time { return run.At })
 	dropOldest(t.startSteps, StartSteps.lastSeenAt)
+	dropOldest(t.creationSeenAt, func(at time.Time) time.Time { return at })
 }
 
 // wasAwaitedAt reports whether a container that has never run was already waiting for a one-shot service at that time.

@@ -16,9 +16,10 @@ type Tracker struct {
 	// failedCommands has the commandHash for each entry of failedAt that this Tracker has made.
 	failedCommands map[Key]string
 	// These outlast their containers; see Memory.
-	failedAt      map[Key]time.Time
-	completedRuns map[Key]CompletedRun
-	startSteps    map[Key]StartSteps
+	failedAt       map[Key]time.Time
+	completedRuns  map[Key]CompletedRun
+	startSteps     map[Key]StartSteps
+	creationSeenAt map[Key]time.Time // the time of each service's last create event
 }
 
 // tracked is a container with its history. These times are by the agent's clock.
@@ -58,6 +59,7 @@ func NewTracker(saved Memory) *Tracker {
 		failedCommands: map[Key]string{},
 		completedRuns:  map[Key]CompletedRun{},
 		startSteps:     map[Key]StartSteps{},
+		creationSeenAt: map[Key]time.Time{},
 	}
 	for key, label := range saved.DependsOn {
 		t.dependsOn[key] = DependsOn{Remembered: label}
@@ -65,6 +67,7 @@ func NewTracker(saved Memory) *Tracker {
 	maps.Copy(t.failedAt, saved.FailedOneShots)
 	maps.Copy(t.completedRuns, saved.CompletedRuns)
 	maps.Copy(t.startSteps, saved.StartSteps)
+	maps.Copy(t.creationSeenAt, saved.CreationSeenAt)
 	return t
 }
 
