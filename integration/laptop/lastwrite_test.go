@@ -196,7 +196,8 @@ func TestCallbackAfterTheDrainIsRefused(t *testing.T) {
 func TestStopEndsWaitsThatCannotEndByThemselves(t *testing.T) {
 	const waitForCall = `'worker stops': async () => {
   const url = process.env.SLIMFAAS_URL, accepted = await fetch(url + '/async-function/store/')
-  const began = Date.now(), status = await call('/async-calls/' + accepted.headers.get('slimfaas-element-id') + '?wait=60s')
+  const began = Date.now()
+  const status = await call('/async-calls/' + accepted.headers.get('slimfaas-element-id') + '?wait=60s')
   log('call ' + status + (Date.now() - began < 60000 ? ' early' : ' late'))
 }`
 	forBothStops(t, endlessDrain, func(t *testing.T, m Machine) {

@@ -132,7 +132,9 @@ func (f *Function) CloseStandingConnections() {
 
 // CloseConnectionsSilentSince closes the function's WebSockets and event streams that have had no traffic since then.
 func (f *Function) CloseConnectionsSilentSince(since time.Time) {
-	f.closeStandingIf(func(c *Connection) bool { return c.kind <= WebSocket && c.lastActivityAt.Load() <= since.UnixNano() })
+	f.closeStandingIf(func(c *Connection) bool {
+		return c.kind <= WebSocket && c.lastActivityAt.Load() <= since.UnixNano()
+	})
 }
 
 func (f *Function) closeStandingIf(matches func(*Connection) bool) {

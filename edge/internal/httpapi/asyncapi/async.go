@@ -390,7 +390,8 @@ func (a Routes) waitsForNextStart(call *wire.Call) bool {
 	if !ok || !f.IsStopping() {
 		return false
 	}
-	isUnderWay := call.GetState() == wire.CallState_CALL_STATE_RUNNING || call.GetState() == wire.CallState_CALL_STATE_AWAITING
+	state := call.GetState()
+	isUnderWay := state == wire.CallState_CALL_STATE_RUNNING || state == wire.CallState_CALL_STATE_AWAITING
 	return !isUnderWay || f.RefusesCallbacks()
 }
 
