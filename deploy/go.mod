@@ -9,10 +9,10 @@ require (
 	github.com/gorilla/websocket v1.5.4-0.20250319132907-e064f32e3674
 	github.com/prometheus/procfs v0.23.0
 	github.com/santhosh-tekuri/jsonschema/v6 v6.0.3
-	github.com/slimfaas/slimfaas/edge v0.0.0-20270110080124-7ec2e7090106
-	github.com/slimfaas/slimfaas/queue v0.0.0-20270110080124-7ec2e7090106
-	github.com/slimfaas/slimfaas/scaler v0.0.0-20270110080124-7ec2e7090106
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270110080124-7ec2e7090106
+	github.com/slimfaas/slimfaas/edge v0.0.0-20270110142406-5a60cb7db1ee
+	github.com/slimfaas/slimfaas/queue v0.0.0-20270110142406-5a60cb7db1ee
+	github.com/slimfaas/slimfaas/scaler v0.0.0-20270110142406-5a60cb7db1ee
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270110142406-5a60cb7db1ee
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
 	go.yaml.in/yaml/v3 v3.0.6

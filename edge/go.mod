@@ -8,7 +8,7 @@ require (
 	github.com/gorilla/websocket v1.5.4-0.20250319132907-e064f32e3674
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270110080124-7ec2e7090106
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270110142406-5a60cb7db1ee
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
 	go.opentelemetry.io/otel v1.48.0

@@ -12,7 +12,7 @@ require (
 	github.com/nats-io/nats.go v1.56.0
 	github.com/nats-io/nkeys v0.5.1
 	github.com/prometheus/client_golang v1.25.0
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270110080124-7ec2e7090106
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270110142406-5a60cb7db1ee
 	go.etcd.io/bbolt v1.5.1
 	golang.org/x/sys v0.51.0
 	golang.org/x/time v0.16.0

@@ -9,7 +9,7 @@ require (
 	github.com/moby/moby/client v0.6.4
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/prometheus v0.317.1
-	github.com/slimfaas/slimfaas/shared v0.0.0-20270110080124-7ec2e7090106
+	github.com/slimfaas/slimfaas/shared v0.0.0-20270110142406-5a60cb7db1ee
 	golang.org/x/sys v0.51.0
 	golang.org/x/time v0.16.0
 	google.golang.org/protobuf v1.36.12
