@@ -245,26 +245,31 @@ func TestBroadcastReachesDrainingReplica(t *testing.T) {
 }
 
 func TestBroadcastOutlivesTheReplicaThatTheQueueChose(t *testing.T) {
-	for otherStatus, want := range map[int]string{200: "status 200 without callback", isDraining: "status 500 without callback"} {
-		testkit.Simulate(t, func(t *testing.T) {
-			queue := newFakeQueue(t)
-			edge := startEdge(t, queue)
-			stream := queue.nextStream().sendWelcome(1)
-			var change func(func(*wire.Replica))
-			change = edge.addReplica(t, edge.startReplicas(t, []int{otherStatus}),
-				&wire.Replica{State: wire.ReplicaState_REPLICA_STATE_READY},
-				func(w http.ResponseWriter, _ *http.Request) {
-					change(func(r *wire.Replica) { r.State = wire.ReplicaState_REPLICA_STATE_GONE })
-					w.WriteHeader(http.StatusInternalServerError)
-				})
-			grant := newMessageGrant(t, function.BroadcastAll)
-			grant.Replica = "added"
-			stream.sendGrant(grant)
-			result := stream.awaitResult()
-			stream.sendAck(result, wire.Code_CODE_OK)
-			if got := describeResult(result); got != want {
-				t.Errorf("result beside a replica with the status %d = %q, want %q", otherStatus, got, want)
-			}
+	for otherStatus, want := range map[int]string{
+		200:        "status 200 without callback",
+		isDraining: "status 500 without callback",
+	} {
+		t.Run(want, func(t *testing.T) {
+			testkit.Simulate(t, func(t *testing.T) {
+				queue := newFakeQueue(t)
+				edge := startEdge(t, queue)
+				stream := queue.nextStream().sendWelcome(1)
+				var change func(func(*wire.Replica))
+				change = edge.addReplica(t, edge.startReplicas(t, []int{otherStatus}),
+					&wire.Replica{State: wire.ReplicaState_REPLICA_STATE_READY},
+					func(w http.ResponseWriter, _ *http.Request) {
+						change(func(r *wire.Replica) { r.State = wire.ReplicaState_REPLICA_STATE_GONE })
+						w.WriteHeader(http.StatusInternalServerError)
+					})
+				grant := newMessageGrant(t, function.BroadcastAll)
+				grant.Replica = "added"
+				stream.sendGrant(grant)
+				result := stream.awaitResult()
+				stream.sendAck(result, wire.Code_CODE_OK)
+				if got := describeResult(result); got != want {
+					t.Errorf("result beside a replica with the status %d = %q, want %q", otherStatus, got, want)
+				}
+			})
 		})
 	}
 }
