@@ -86,7 +86,11 @@ func completeExample(text string) string {
 		section = "jobs"
 	}
 	const indent = "\n      "
-	return section + ":\n  shop:\n    command: sleep 1\n    annotations:" + indent + strings.ReplaceAll(text, "\n", indent)
+	start := section + ":\n  shop:\n    command: sleep 1\n"
+	if strings.Contains(text, "5432/tcp") {
+		start += "    health: {command: [pg_isready]}\n"
+	}
+	return start + "    annotations:" + indent + strings.ReplaceAll(text, "\n", indent)
 }
 
 // machineWarningPattern matches the warnings that depend on what is installed, rather than on the example.
