@@ -23,7 +23,7 @@ type LocalStop struct {
 	Functions []string `json:"functions,omitempty"`
 	// ProcessGroups are those of the project's processes. The edge adds the functions of their workers to Functions.
 	ProcessGroups []int `json:"processGroups,omitempty"`
-	// IsWholeStack stands for all functions, and makes the edge close its public HTTP ports for good.
+	// IsWholeStack stands for all functions, and makes the edge close its public HTTP ports permanently.
 	IsWholeStack bool `json:"wholeStack,omitempty"`
 	// RefusesCalls selects the second stage, which precedes the functions' stop signal. The edge refuses their sync
 	// calls unless those are nested, closes their standing connections, and waits until no call is open.

@@ -10,7 +10,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ErrProjectStopping means that a local stack stops the function for good.
+// ErrProjectStopping means that a local stack stops the function permanently.
 var ErrProjectStopping = errors.New("its project is stopping")
 
 // BeginStop applies a stage of a local stack's stop until end is called. It also covers functions that appear later.

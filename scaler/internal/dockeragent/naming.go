@@ -22,7 +22,7 @@ type naming struct {
 	registry        names.Registry
 	savedNames      []names.Entry // as last written to the names file
 	hasUnsavedNames bool
-	whyNotRestored  map[names.Service]string // for the services that a prune has removed for good
+	whyNotRestored  map[names.Service]string // for the services that a prune has removed permanently
 }
 
 // loadNaming returns the names that the previous agent has saved.
